@@ -39,6 +39,7 @@ export class GroupTable {
     toMembers(this.#groups.get(group)?.entriesOn(this.#self) ?? []),
   );
   #memberCount = 0;
+  #index: { readonly prefix: string; readonly groups: Map<string, string> } | undefined;
 
   constructor(self: NodeId, budget = new ByteBudget("tableBytes", Number.POSITIVE_INFINITY)) {
     this.#budget = budget;
@@ -190,6 +191,12 @@ export class GroupTable {
     return [...this.#groups.keys()];
   }
 
+  indexPrefix(prefix: string): ReadonlyMap<string, string> {
+    this.#index = { prefix, groups: new Map() };
+    for (const group of this.#groups.keys()) this.#updateIndex(group);
+    return this.#index.groups;
+  }
+
   groupsOf(pid: Pid): readonly string[] {
     const entries = this.#owners.get(nodeOfPid(pid))?.entriesOf(serialOfPid(pid)) ?? [];
     return entries.map((entry) => entry.group.name);
@@ -243,6 +250,13 @@ export class GroupTable {
     if (node === this.#self) this.#localLists.invalidate(group);
   }
 
+  #updateIndex(group: string): void {
+    if (this.#index === undefined || !group.startsWith(this.#index.prefix)) return;
+    const key = group.slice(this.#index.prefix.length);
+    if (this.#groups.has(group)) this.#index.groups.set(key, group);
+    else this.#index.groups.delete(key);
+  }
+
   #newEvents(): GroupChange[] | undefined {
     return this.watched ? [] : undefined;
   }
@@ -279,6 +293,7 @@ export class GroupTable {
       const name = copyString(operation.group);
       group = new Group(name);
       this.#groups.set(name, group);
+      this.#updateIndex(name);
       this.#budget.take(memoryOfGroup(name));
     }
     const entry = new Entry(group, operation.serial, sequence, owner.sharedFieldsFor(operation));
@@ -300,8 +315,10 @@ export class GroupTable {
 
   #shrank(group: Group, node: NodeId): void {
     this.#changed(group.name, node);
-    if (group.size === 0) this.#groups.delete(group.name);
-    if (group.size === 0) this.#budget.release(memoryOfGroup(group.name));
+    if (group.size > 0) return;
+    this.#groups.delete(group.name);
+    this.#updateIndex(group.name);
+    this.#budget.release(memoryOfGroup(group.name));
   }
 }
 

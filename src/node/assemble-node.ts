@@ -147,7 +147,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
-  const messaging = new Messaging(core, leases);
+  const messaging = new Messaging(core, leases, deadlines, log);
   const leaseListing = new LeaseListing(core, leases, {
     maxPayload: () => connection.maxPayload,
     callNode: (...call) => messaging.callNode(...call),
@@ -163,7 +163,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
     snapshot: (kind) => ({ kind, nodes: core.machine.nodes() }),
     onInterest: () => {},
   });
-  const inbox = makeInbox(core, connection, scopes, deadlines, log);
+  const inbox = makeInbox(core, connection, scopes, messaging, deadlines, log);
   const { onDown, onFatal, onReady, onSubscribe } = hooks;
   const effects = new Effects({
     core,
@@ -184,7 +184,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   });
   const newGate = (): FrameGate => makeGate(core, scopes, seal, log);
   const gate = newGate();
-  bindLate({ scopes, effects, gate, leases });
+  bindLate({ scopes, effects, gate, leases, messaging });
   return {
     ...{ core, deadlines, runQueue, log, messaging, monitors, scopes, leases, nodes, inbox, gate },
     ...{ connection, leaseListing, writer, newGate, topicTraffic: undefined },
@@ -196,6 +196,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
 interface LateBoundParts {
   readonly scopes: Scopes;
   readonly effects: Effects;
+  readonly messaging: Messaging;
   readonly gate: FrameGate;
   readonly leases: Leases | undefined;
 }
@@ -261,6 +262,7 @@ function makeCore(
     },
     processes: () => processes,
     leases: () => late?.leases,
+    onRefused: (process, delivery) => late?.messaging.receiver.refuse(process, delivery),
     onEnded: () => late?.scopes.processEnded(),
   });
   const processes: ProcessTable = new ProcessTable(id, host, counts, limits.processes);
@@ -394,6 +396,7 @@ function makeInbox(
   core: NodeCore,
   connection: BusConnection,
   scopes: Scopes,
+  { receiver, senders }: Messaging,
   deadlines: Deadlines,
   log: LogLimiter,
 ): Inbox {
@@ -414,6 +417,8 @@ function makeInbox(
     scopes,
     clusterMessages,
     early,
+    receiver,
+    senders,
     replies: { outbox, scheduler: core.scheduler, deadlines, message, onReplyDropped },
   });
 }

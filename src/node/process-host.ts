@@ -36,6 +36,7 @@ interface NodeProcessHostOptions {
   processes(): ProcessTable;
   /** Returns undefined if no lease servers are configured. */
   leases(): Leases | undefined;
+  onRefused(process: LocalProcess, delivery: Delivery): void;
   /** Called once an ended process has lost its names and memberships. */
   onEnded(): void;
 }
@@ -83,6 +84,10 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
 
   undelivered(messages: number): void {
     this.#options.counts.messages.undelivered += messages;
+  }
+
+  refused(process: LocalProcess, delivery: Delivery): void {
+    this.#options.onRefused(process, delivery);
   }
 
   expired(): void {

@@ -3,7 +3,6 @@ import {
   BusClosedError,
   DuplicateNodeError,
   type RollcallError,
-  TimeoutError,
   UnauthorizedError,
 } from "../kernel/errors/errors.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
@@ -66,8 +65,6 @@ export class Shell {
   #subscriberCheck: SubscriberCheck | undefined;
   #phase: Phase = "claiming";
   #closing: Promise<void> | undefined;
-  /** The peers that have not confirmed that this node leaves. They may be stalled. */
-  #unconfirmed: readonly NodeId[] = [];
   #closedError = () => new BusClosedError();
 
   constructor(deps: NodeDependencies) {
@@ -129,8 +126,6 @@ export class Shell {
   /** Makes the node refuse new registrations and joins. */
   beginDrain(): void {
     this.#phase = "draining";
-    // The drain may end before the handover does, or even before it begins.
-    this.#unconfirmed = this.#peers;
     this.parts.leases?.refuseAll(() => new BusClosedError(DRAINING));
   }
 
@@ -138,9 +133,8 @@ export class Shell {
   async handOver(wait: WaitOptions): Promise<void> {
     try {
       await this.parts.core.requests.submit(wait, (request) => ({ kind: "retire", request }));
-      this.#unconfirmed = [];
-    } catch (error) {
-      if (error instanceof TimeoutError) this.#unconfirmed = error.lagging;
+    } catch {
+      // A peer that has not confirmed the handover will find this node gone.
     }
   }
 
@@ -425,12 +419,13 @@ export class Shell {
     await released;
     this.#phase = "stopped";
     if (isKnown) {
-      inbox.reportLastCalls(this.#unconfirmed);
+      inbox.reportLastCalls();
       core.machineDriver.feed({ kind: "goodbye" });
     }
     core.machineDriver.close();
     core.outbox.flush();
     this.#claim?.abandon(this.#closedError());
+    this.parts.messaging.senders.close(this.#closedError);
     core.waits.close(this.#closedError);
     core.scheduler.close();
     core.outbox.close();

@@ -57,7 +57,7 @@ export const addSend: AddCommand = (program, done) => {
           );
           return EXIT.noTarget;
         }
-        node.send(strict ? { strictName: name, scope: flags.scope } : holder.pid, message);
+        node.send(strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope }, message);
         await node.flushed({ signal });
         return EXIT.ok;
       });

@@ -2,13 +2,14 @@ import { createHash } from "node:crypto";
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import { isText } from "../../kernel/validation/text.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 
 /** The status that each candidate publishes as its metadata in the singleton's group. */
 export interface CandidateStatus {
   readonly strict: boolean;
-  /** True if the candidate holds the name and its job is running. */
+  /** True if the candidate holds the name and its job takes messages. */
   readonly runs: boolean;
   /** True if the candidate has state to hand over to the next holder. */
   readonly hands: boolean;
@@ -16,6 +17,14 @@ export interface CandidateStatus {
   readonly failed: string | undefined;
   /** The size of the state, if `hands` is true. Earlier versions do not set it. */
   readonly stateBytes?: number;
+  /** The job's process, while it holds the name. Versions before 0.5.0 set neither this nor the fields below. */
+  readonly pid?: Pid | undefined;
+  /** The fencing token of `pid`. A node that hangs still shows its own when it has a successor. */
+  readonly token?: number;
+  /** True if `pid` takes no more messages. */
+  readonly stops?: boolean;
+  /** False if the candidate would not take the name now, because it leaves or backs off. */
+  readonly available?: boolean;
 }
 
 /** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
@@ -25,10 +34,10 @@ export function isCandidateStatus(meta: unknown): meta is CandidateStatus {
 }
 
 /** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
-const GROUP_PREFIX = "singleton:";
+export const GROUP_PREFIX = "singleton:";
 
 /** This many four-byte characters fit into a group name together with the prefix and a hash. */
-const MAX_NAME_CHARS = 100;
+export const MAX_NAME_CHARS = 100;
 
 /** Returns the singleton's group name. A name that leaves no room for the prefix is shortened. */
 export function groupOf(name: string): string {

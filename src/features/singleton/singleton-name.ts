@@ -5,6 +5,7 @@ import { SAME_OUTAGE_MS } from "../../node/connectivity/lost-nodes.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { isKeepOldest } from "../../resolve/resolvers.ts";
 import type { Contender, Resolver } from "../../resolve/types.ts";
+import { groupOf, isCandidateStatus } from "./singleton-group.ts";
 
 /**
  * Resolves the clashes of one run of a singleton. It is asked while this run is the oldest contender. With `keepOldest`, a node
@@ -72,4 +73,17 @@ export function watchName(node: ClusterNode, core: NodeCore, run: Run, lost: Abo
     for await (const _event of node.names.watch(name, { signal: stopping })) if (!isContender()) lost.abort();
   };
   watch().catch((error: unknown) => lost.abort(error));
+}
+
+/** Returns the process that holds a strict singleton's name, as its candidates have published it. */
+export function strictHolderOf(node: ClusterNode, name: string): Pid | undefined {
+  const cached = node.strictNames.whereis(name);
+  let newest: { readonly pid: Pid; readonly token: number } | undefined;
+  for (const { meta, node: id } of node.groups.sharedMembers(groupOf(name))) {
+    if (!isCandidateStatus(meta) || !meta.strict) continue;
+    // Versions before 0.5.0 publish only that they run the job.
+    const { pid, token } = meta.pid === undefined && meta.runs && cached?.node === id ? cached : meta;
+    if (pid !== undefined && Number(token) > (newest?.token ?? 0)) newest = { pid, token: Number(token) };
+  }
+  return newest?.pid;
 }

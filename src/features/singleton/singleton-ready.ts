@@ -2,7 +2,8 @@ import type { ClusterNode } from "../../api/cluster-node.ts";
 import { TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { countdown, pause } from "../../kernel/time/clock.ts";
-import type { NodeCore } from "../../node/core.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { MIN_TIMEOUT_TTLS } from "../../node/strict/scope-strict-names.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
 import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
 import { groupOf, isCandidateStatus } from "./singleton-group.ts";
@@ -11,20 +12,23 @@ const OPTION_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
 /** Polling takes none of `limits.watches`, however many requests wait. */
 const POLL_MS = 20;
 
-/**
- * Implements `Singleton.ready`.
- *
- * @param runsHere ignores an instance that has been replaced, which the group lists as running until it has stopped
- */
+interface AwaitedJob {
+  readonly name: string;
+  readonly strict: boolean;
+  /** Ignores an instance that has been replaced, which the group lists as running while it finishes its messages. */
+  runsHere(): boolean;
+}
+
+/** Implements `Singleton.ready`. */
 export async function untilRunning(
   node: ClusterNode,
-  core: NodeCore,
-  name: string,
-  runsHere: () => boolean,
+  { core, leases }: NodeParts,
+  { name, runsHere, strict }: AwaitedJob,
   options: WaitingOptions | undefined,
 ): Promise<void> {
   checkMethodOptions(options, "ready", OPTION_KEYS);
-  const { signal, timeoutMs } = toWaitOptions("ready", options, core.limits.registerMs);
+  const leaseMs = strict ? MIN_TIMEOUT_TTLS.withWait * (leases?.settings.ttlMs ?? 0) : 0;
+  const { signal, timeoutMs } = toWaitOptions("ready", options, Math.max(core.limits.registerMs, leaseMs));
   const remainingMs = countdown(core.clock, timeoutMs);
   for (;;) {
     signal?.throwIfAborted();
@@ -33,7 +37,7 @@ export async function untilRunning(
     let hint = "";
     for (const { meta, node: id } of node.groups.sharedMembers(groupOf(name))) {
       if (!isCandidateStatus(meta)) continue;
-      if (meta.runs && id !== node.id) return;
+      if (meta.runs && meta.available !== false && id !== node.id) return;
       if (typeof meta.failed === "string") hint = ` It failed on ${id}: ${meta.failed}`;
     }
     const leftMs = remainingMs();

@@ -1,12 +1,14 @@
 import { describeValue } from "../../kernel/errors/describe-value.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
-import type { NodeCore } from "../../node/core.ts";
+import { checkSpawnOptions } from "../../node/arguments.ts";
+import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { CallbackName } from "../../runtime/callbacks/callbacks.ts";
 import { undelivered } from "../../runtime/calls/reply.ts";
 import type { Delivery } from "../../runtime/processes/delivery.ts";
-import { callOf } from "../../runtime/processes/handler-context.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { Handler, HandlerContext } from "../../runtime/types.ts";
 import { deferred } from "../../runtime/waiting/waits.ts";
 import type { Role, Running, Started } from "./types.ts";
@@ -14,34 +16,49 @@ import type { Role, Running, Started } from "./types.ts";
 const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";
 
+/**
+ * A job that leaves first handles the messages in its mailbox: for at most `totalMs` or a share of the drain, and only while none takes
+ * longer than `eachMs`, because a handler may be waiting for the job's signal.
+ */
+const FINISH = { eachMs: 500, totalMs: 10_000, shareOfDrain: 1 / 3 } as const;
+
 /** Runs the user's code for one run of a singleton: `start`, the message handler, and `stop`. */
 export class SingletonRun<T> {
+  /** The process that holds the name. */
+  readonly process: LocalProcess;
+  readonly #end: () => void;
   readonly #core: NodeCore;
   readonly #name: string;
   readonly #stopSignal: AbortSignal;
   readonly #started = deferred<void>();
   #running: Running<T> | undefined;
   #isCleanup = false;
-  /** The call that has left the mailbox, but has not been passed to the user's handler. */
-  #heldCall: Delivery | undefined;
+  /** The message that has left the mailbox, but has not been passed to the user's handler. */
+  #held: Delivery | undefined;
+  #isHandling = false;
+  #onHandled: (() => void) | undefined;
+  /** The callback that a message to the singleton is currently waiting for. */
   #waitsFor: "start" | "handle" | "stop" = "start";
   /** Resolves when the handler has finished with the current message. */
   idle: Promise<unknown> = Promise.resolve();
 
-  constructor(core: NodeCore, name: string, stopSignal: AbortSignal) {
+  /** @param end aborts `stopSignal` */
+  constructor(core: NodeCore, name: string, stopSignal: AbortSignal, end: () => void) {
     this.#core = core;
     this.#name = name;
     this.#stopSignal = stopSignal;
+    this.#end = end;
+    const settings = checkSpawnOptions(
+      (message, context) => this.#handle(message, context),
+      { onNotice: ({ kind }) => (kind === "draining" ? undefined : end()) },
+      core.limits.mailbox,
+    );
+    this.process = spawnProcess(core, { ...settings, describe: () => this.#nameOf(this.#waitsFor) });
   }
 
   /** True if `start` returned a function. That is the only way to end such a job, so it is also called when the name is lost. */
   get hasCleanup(): boolean {
     return this.#isCleanup;
-  }
-
-  /** Names the callback that a message to the singleton is currently waiting for. */
-  describe(): CallbackName {
-    return this.#nameOf(this.#waitsFor);
   }
 
   async start(start: (role: Role<T>) => Started<T>, role: Role<T>): Promise<void> {
@@ -68,24 +85,67 @@ export class SingletonRun<T> {
     }
   }
 
-  async handle(message: unknown, context: HandlerContext): Promise<unknown> {
-    this.#heldCall = callOf(context);
-    await this.#started.promise;
-    // The singleton is stopping, so never start the handler. When the process exits, the caller learns that the call did not
-    // start.
-    if (this.#stopSignal.aborted) return new Promise(() => undefined);
-    this.#heldCall = undefined;
-    if (this.#running?.handle === undefined && context.isCall)
-      throw new Error(`The singleton "${this.#name}" has no function "handle".`);
-    const answer = (async () => this.#running?.handle?.(message, context))();
-    this.idle = answer.catch(() => undefined);
-    return answer;
+  /** Ends the run between two messages, once it has handled those that have arrived by now. */
+  endAfterMessages(): void {
+    const { clock, drainDeadline } = this.#core;
+    const { process } = this;
+    const hasMessages = this.#isHandling || this.#held !== undefined || process.queuedMessages > 0;
+    if (this.#running === undefined || this.#stopSignal.aborted || !hasMessages) {
+      this.#end();
+      return;
+    }
+    const beganAtMs = monotonicNow(clock);
+    const leftMs = (): number =>
+      beganAtMs +
+      Math.min(FINISH.totalMs, (drainDeadline.endsAtMs - beganAtMs) * FINISH.shareOfDrain) -
+      monotonicNow(clock);
+    const last = process.started + process.queuedMessages;
+    const setTimer = () => clock.after(Math.max(0, Math.min(FINISH.eachMs, leftMs())), this.#end);
+    let cancelTimer = setTimer();
+    this.#stopSignal.addEventListener("abort", () => cancelTimer());
+    this.#onHandled = () => {
+      cancelTimer();
+      if (process.queuedMessages === 0 || process.started >= last || leftMs() <= 0) this.#end();
+      else if (!this.#stopSignal.aborted) cancelTimer = setTimer();
+    };
+  }
+
+  /** Takes the message that waits for the user's handler, if it can go back to its sender. */
+  takeRouted(): Delivery | undefined {
+    const held = this.#held;
+    if (held?.origin === undefined) return undefined;
+    this.#held = undefined;
+    return held;
   }
 
   /** Called when the process ends. Without it, a call that never reached `handle` would fail as one that may have run. */
-  refuseHeldCall(): void {
-    this.#heldCall?.reply?.fail(undelivered(this.#heldCall));
+  refuseHeld(): void {
+    if (this.#held?.reply !== undefined) this.#held.reply.fail(undelivered(this.#held));
+    else if (this.#held !== undefined) this.#core.counts.messages.undelivered += 1;
   }
+
+  async #handle(message: unknown, context: HandlerContext): Promise<unknown> {
+    this.#held = this.process.current;
+    await this.#started.promise;
+    // The singleton is stopping, so never start the handler.
+    if (this.#stopSignal.aborted) return new Promise(() => undefined);
+    this.#held = undefined;
+    this.#isHandling = true;
+    const answer = this.#runHandler(message, context);
+    this.idle = answer.then(this.#handled, this.#handled);
+    return await answer;
+  }
+
+  async #runHandler(message: unknown, context: HandlerContext): Promise<unknown> {
+    if (this.#running?.handle === undefined && context.isCall)
+      throw new Error(`The singleton "${this.#name}" has no function "handle".`);
+    return this.#running?.handle?.(message, context);
+  }
+
+  readonly #handled = (): void => {
+    this.#isHandling = false;
+    this.#onHandled?.();
+  };
 
   /**
    * Validates the result of `start`. The job is already running, so an invalid result only logs a warning, and its valid parts

@@ -1,32 +1,26 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
-import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { BusClosedError, LimitExceededError, messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
+import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
-import { MAX_TIMER_MS, monotonicNow, pause, untilAborted, waitAtMost } from "../../kernel/time/clock.ts";
+import { MAX_TIMER_MS, monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
-import { checkBoolean } from "../../kernel/validation/options.ts";
-import { checkText } from "../../kernel/validation/text.ts";
-import { Envelope, Value } from "../../kernel/values/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
+import type { RouteReceiver } from "../../node/routes/route-receiver.ts";
 import type { Lease } from "../../node/strict/types.ts";
-import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
-import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
-import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
+import { JobHandover } from "./handover.ts";
+import type { SingletonDirectory } from "./job-directory.ts";
 import { type CandidateStatus, checkSameStrictness, groupOf, isCandidateStatus } from "./singleton-group.ts";
-import { SingletonResolver, watchName } from "./singleton-name.ts";
-import { untilRunning } from "./singleton-ready.ts";
+import { SingletonResolver, strictHolderOf, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
-import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
-
-const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
+import type { Role, Singleton, Started } from "./types.ts";
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
@@ -38,14 +32,8 @@ const HANDLER_GRACE_MS = 10_000;
 const START_GRACE_MS = 30_000;
 /** In a drain, how often a holder checks for running methods, and how long it waits for them if it has a successor. */
 const METHOD_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
-/** How long a leaving holder waits for all nodes to learn that it has state to hand over. */
-const ANNOUNCE_MS = 2_000;
-/** How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. */
-const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
-/** How long a new holder waits for the handover. It stops waiting if the sender exits. */
-const FETCH_STATE_MS = 5_000;
-/** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
-const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
+/** How long a draining node waits for its peers to see that a job has stopped. */
+const RETURN_WAIT = { minMs: 2_000, roundTrips: 2 } as const;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
@@ -67,62 +55,19 @@ interface HeldName {
   release(): Promise<void>;
 }
 
-/** The entry point for singletons on one node. */
-export class Singletons {
-  readonly #node: ClusterNode;
-  readonly #core: NodeCore;
-  readonly #runsServiceMethod: () => boolean;
-  /** The candidates that have not begun to leave, by name, each with its `start`. */
-  readonly #candidates = new Map<string, Map<Singleton, object>>();
-
-  constructor(node: ClusterNode, core: NodeCore, runsServiceMethod: () => boolean) {
-    this.#node = node;
-    this.#core = core;
-    this.#runsServiceMethod = runsServiceMethod;
-  }
-
-  /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
-  open<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
-    const node = this.#node;
-    this.#core.checkAcceptsWork();
-    checkText(name, "name");
-    checkFunction(start, "start", "a function that starts it");
-    const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
-    const replace = options?.replace ?? false;
-    checkBoolean("strict", strict);
-    checkBoolean("replace", replace);
-    // This throws if no lease servers are configured. The candidate would otherwise wait forever.
-    if (strict) node.strictNames.whereis(name);
-    checkSameStrictness(node, name, strict);
-    const runsOnNode = (): boolean => this.#candidatesOf(name).some(({ runsHere }) => runsHere);
-    const candidate = new Candidate(
-      node,
-      this.#core,
-      name,
-      start,
-      strict,
-      this.#runsServiceMethod,
-      runsOnNode,
-    );
-    if (replace) for (const old of this.#candidatesOf(name)) void old.leave();
-    const candidates = getOrCreate(this.#candidates, name, () => new Map()).set(candidate, start);
-    candidate.leaving.addEventListener("abort", () => {
-      candidates.delete(candidate);
-      if (candidates.size === 0) this.#candidates.delete(name);
-    });
-    return candidate;
-  }
-
-  definitionsOf(name: string): readonly object[] {
-    return [...(this.#candidates.get(name)?.values() ?? [])];
-  }
-
-  #candidatesOf(name: string): readonly Singleton[] {
-    return [...(this.#candidates.get(name)?.keys() ?? [])];
-  }
+/** What the candidates of one node share. */
+export interface CandidateContext {
+  readonly node: ClusterNode;
+  readonly core: NodeCore;
+  readonly log: LogLimiter;
+  readonly directory: SingletonDirectory;
+  readonly receiver: RouteReceiver;
+  runsServiceMethod(): boolean;
+  untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void>;
 }
 
-class Candidate<T> implements Singleton {
+/** One node's candidacy for one singleton: a loop that waits for the name, and runs the job while it holds the name. */
+export class Candidate<T> implements Singleton {
   static {
     printAs(Candidate, "Singleton", (singleton) => ({ name: singleton.#name, runsHere: singleton.runsHere }));
   }
@@ -132,39 +77,38 @@ class Candidate<T> implements Singleton {
   readonly #name: string;
   readonly #start: (role: Role<T>) => Started<T>;
   readonly #strict: boolean;
-  readonly #runsOnNode: () => boolean;
+  readonly #context: CandidateContext;
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
   readonly #member: Process;
   readonly #leaving = new AbortController();
   readonly #loopDone: Promise<void>;
   #status: CandidateStatus;
-  #handover: { readonly state: Value; readonly given: Deferred<void> } | undefined;
-  /** A state that is still on its way to the bus would be lost if this node stopped. */
-  #stateSent: Promise<void> | undefined;
-  #runsHere = false;
+  readonly #handover: JobHandover;
+  /** Set from the end of `start` to the end of `stop`. */
+  #running: HeldName | undefined;
+  #messagesReturned: Promise<void> | undefined;
 
   constructor(
-    node: ClusterNode,
-    core: NodeCore,
+    context: CandidateContext,
     name: string,
     start: (role: Role<T>) => Started<T>,
     strict: boolean,
-    runsServiceMethod: () => boolean,
-    runsOnNode: () => boolean,
   ) {
+    const { core, node } = context;
     this.#node = node;
     this.#core = core;
     this.#name = name;
     this.#start = start;
     this.#strict = strict;
-    this.#runsOnNode = runsOnNode;
+    this.#context = context;
     this.#status = { strict, runs: false, hands: false, failed: undefined };
-    const give = (): unknown => {
-      const state = this.#popHandover();
-      if (state !== undefined) this.#stateSent = this.#untilSent(state);
-      return state && new Envelope({ state: state.get() });
-    };
-    const onNotice = ({ kind }: Notice): unknown => kind === "draining" && this.#drain(runsServiceMethod);
+    this.#handover = new JobHandover(node, core, name, {
+      strict,
+      others: () => this.#others(),
+      updateStatus: (change) => this.#updateStatus(change),
+    });
+    const give = (): unknown => this.#handover.give();
+    const onNotice = ({ kind }: Notice): unknown => kind === "draining" && this.#drain();
     this.#member = spawnProcess(core, {
       ...checkSpawnOptions(give, asInternal({ onNotice }), core.limits.mailbox),
       describe: "internal",
@@ -175,7 +119,11 @@ class Candidate<T> implements Singleton {
   }
 
   get runsHere(): boolean {
-    return this.#runsHere;
+    return this.#running !== undefined && this.#running.lease?.isHeld() !== false;
+  }
+
+  get takesCalls(): boolean {
+    return this.runsHere && this.#status.runs;
   }
 
   get leaving(): AbortSignal {
@@ -183,12 +131,11 @@ class Candidate<T> implements Singleton {
   }
 
   get holder(): Pid | undefined {
-    const { names, strictNames } = this.#node;
-    return (this.#strict ? strictNames.whereis(this.#name) : names.whereis(this.#name))?.pid;
+    return this.#strict ? strictHolderOf(this.#node, this.#name) : this.#node.names.whereis(this.#name)?.pid;
   }
 
   ready(options?: WaitingOptions): Promise<void> {
-    return untilRunning(this.#node, this.#core, this.#name, this.#runsOnNode, options);
+    return this.#context.untilRunning(this.#name, this.#strict, options);
   }
 
   leave(): Promise<void> {
@@ -197,14 +144,14 @@ class Candidate<T> implements Singleton {
   }
 
   /** Leaves once this node's service methods no longer need the job. A successor may turn out to be draining too. */
-  async #drain(runsServiceMethod: () => boolean): Promise<void> {
+  async #drain(): Promise<void> {
     const { clock, drainDeadline } = this.#core;
     const movesAtMs = monotonicNow(clock) + METHOD_WAIT.withSuccessorMs;
     const mayStay = (): boolean =>
-      this.#runsHere && !this.#leaving.signal.aborted && !drainDeadline.hasPassed("calls");
+      this.runsHere && !this.#leaving.signal.aborted && !drainDeadline.hasPassed("calls");
     while (
       mayStay() &&
-      runsServiceMethod() &&
+      this.#context.runsServiceMethod() &&
       (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
     )
       await pause(clock, METHOD_WAIT.pollMs, this.#leaving.signal);
@@ -225,7 +172,10 @@ class Candidate<T> implements Singleton {
         // These errors are how a wait for the name ends when this node leaves.
         if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) break;
         logger.warn({ singleton: this.#name, error }, FAILED_WARNING);
-        this.#updateStatus({ failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed() });
+        this.#updateStatus({
+          failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),
+          available: false,
+        });
         await pause(clock, exponentialBackoff(BACKOFF_MS, failures), signal);
         failures += 1;
         // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
@@ -237,30 +187,32 @@ class Candidate<T> implements Singleton {
           this.#others().some(({ meta }) => hasNotTried(meta))
         )
           await pause(clock, BACKOFF_MS.first, signal);
+        if (!signal.aborted) this.#updateStatus({ available: true });
       }
     }
     // After a failed `start`, this candidate still has the state that it received.
-    if (this.#handover !== undefined && !this.#member.signal.aborted) await this.#awaitSuccessor();
+    if (this.#handover.hasState && !this.#member.signal.aborted) await this.#handover.awaitSuccessor();
+    await this.#messagesReturned;
     counts.singletons -= 1;
     this.#member.exit();
   }
 
   /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
   async #acquireAndRun(): Promise<void> {
-    // Another node holds the name now, so any handover state that this node still has is stale. Discard it.
-    if (this.holder !== undefined) this.#popHandover();
+    // Another node has the job now, so any handover state that this node still has is stale. Discard it.
+    if (this.#strict ? this.#others().some(({ meta }) => meta.runs) : this.holder !== undefined)
+      this.#handover.pop();
     const stopping = new AbortController();
     const end = (): void => abortInEmptyContext(stopping);
-    const role = new SingletonRun<T>(this.#core, this.#name, stopping.signal);
-    const settings = checkSpawnOptions(
-      (message, context) => role.handle(message, context),
-      { onNotice: ({ kind }) => (kind === "draining" ? undefined : end()) },
-      this.#core.limits.mailbox,
-    );
-    const process = spawnProcess(this.#core, { ...settings, describe: () => role.describe() });
+    const role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, end);
+    const { process } = role;
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd(end);
-    process.onEnd(() => role.refuseHeldCall());
+    process.onEnd(() => role.refuseHeld());
+    const leave = (): void => {
+      this.#updateStatus({ available: false });
+      role.endAfterMessages();
+    };
     try {
       let hold: HeldName;
       try {
@@ -270,44 +222,75 @@ class Candidate<T> implements Singleton {
         if (error instanceof TimeoutError) return;
         throw error;
       }
-      for (const signal of [hold.lost, this.#leaving.signal]) {
-        signal.addEventListener("abort", end, { once: true });
-        if (signal.aborted) end();
-      }
-      try {
-        await this.#run(hold, stopping, role);
-      } finally {
-        await hold.release();
-      }
+      hold.lost.addEventListener("abort", end, { once: true });
+      this.#leaving.signal.addEventListener("abort", leave, { once: true });
+      await this.#runAndRelease(hold, stopping, role);
       // The watch limit was reached. Fail and back off, because an immediate retry would reach it again.
       if (hold.lost.reason instanceof LimitExceededError) throw hold.lost.reason;
-      await this.#awaitSuccessor();
+      await this.#handover.awaitSuccessor();
     } finally {
-      this.#leaving.signal.removeEventListener("abort", end);
+      this.#leaving.signal.removeEventListener("abort", leave);
       end();
       process.exit();
     }
   }
 
+  /** Publishes each phase of a run, so that senders hold their messages while the job cannot take them. */
+  async #runAndRelease(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
+    const { lease, lost } = hold;
+    const onLost = (): void => this.#updateStatus({ pid: undefined });
+    this.#updateStatus({ pid: role.process.pid, stops: false, ...(lease && { token: Number(lease.token) }) });
+    lost.addEventListener("abort", onLost);
+    stopping.signal.addEventListener("abort", () => {
+      this.#updateStatus({ runs: false, stops: true });
+      this.#context.receiver.stopJob(role.process, this.#name, role.takeRouted());
+      if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#untilMessagesReturned();
+    });
+    if (lost.aborted || this.#leaving.signal.aborted) abortInEmptyContext(stopping);
+    this.#context.directory.changing += 1;
+    try {
+      await this.#run(hold, stopping, role);
+    } finally {
+      this.#context.directory.changing -= 1;
+      // Until the lease servers know of the release, a lookup still finds this process.
+      lost.removeEventListener("abort", onLost);
+      await hold.release();
+      onLost();
+    }
+  }
+
+  /** Peers send to the job until they see it stop. A draining node must stay until it has returned those messages. */
+  async #untilMessagesReturned(): Promise<void> {
+    const timeoutMs = this.#core.roundTrips.waitMs(RETURN_WAIT);
+    await this.#node.settled({ timeoutMs }).catch(() => {});
+    await this.#node.flushed(asInternal({ timeoutMs })).catch(() => {});
+  }
+
   async #run(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
     const { counts, drainDeadline } = this.#core;
+    const { directory, log } = this.#context;
     if (!(await this.#startJob(hold, stopping, role))) return;
-    this.#updateStatus({ failed: undefined, runs: true });
-    this.#runsHere = true;
+    this.#updateStatus({ failed: undefined, runs: !stopping.signal.aborted });
+    this.#running = hold;
     counts.singletonsRunning += 1;
+    const details = { singleton: this.#name, pid: role.process.pid };
+    log.info(details, "A singleton has started on this node.");
     try {
+      directory.changing -= 1;
       await untilAborted(stopping.signal);
+      directory.changing += 1;
+      if (this.#leaving.signal.aborted) log.info(details, "A singleton is leaving this node.");
+      else log.warn(details, "A singleton has lost its name, and stops on this node.");
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
       await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, role.idle);
       // Do not hand over after losing the name: the next holder may have started already.
       const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
       if (!canHandOver() && !role.hasCleanup) return;
       const state = await this.#awaitCallback("stop", role.stop(), hold, () => true);
-      if (state !== undefined && canHandOver()) await this.#offerHandover(role.encodeResult(state));
+      if (state !== undefined && canHandOver()) await this.#handover.offer(role.encodeResult(state));
     } finally {
-      this.#runsHere = false;
+      this.#running = undefined;
       counts.singletonsRunning -= 1;
-      this.#updateStatus({ runs: false });
     }
   }
 
@@ -315,7 +298,7 @@ class Candidate<T> implements Singleton {
   async #startJob(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<boolean> {
     const { signal } = stopping;
     const { lease, lost } = hold;
-    const state = await this.#fetchHandover();
+    const state = await this.#handover.fetch();
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
@@ -345,7 +328,7 @@ class Candidate<T> implements Singleton {
             this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP_WARNING),
           );
         // Pass the unused handover state on to the next holder.
-        if (!lost.aborted) await this.#offerHandover(state);
+        if (!lost.aborted) await this.#handover.offer(state);
       }
     }
   }
@@ -416,73 +399,23 @@ class Candidate<T> implements Singleton {
       checkSameStrictness(this.#node, this.#name, false);
   }
 
-  /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
-  async #offerHandover(state: Value | undefined): Promise<void> {
-    if (state === undefined) return;
-    this.#handover = { state, given: deferred() };
-    this.#updateStatus({ hands: true, stateBytes: state.bytes.length });
-    if (this.#others().length === 0) return;
-    await this.#core.drainDeadline.wait(
-      "handover",
-      ANNOUNCE_MS,
-      this.#node.settled({ timeoutMs: ANNOUNCE_MS }),
-    );
-  }
-
-  async #awaitSuccessor(): Promise<void> {
-    const { clock, roundTrips } = this.#core;
-    if (this.#handover !== undefined && this.#others().length > 0)
-      await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#handover.given.promise);
-    this.#popHandover();
-    await this.#stateSent;
-  }
-
-  /** Resolves when the bus has the reply with the state, which is queued in this turn. The next holder reports a failure. */
-  async #untilSent(state: Value): Promise<void> {
-    await new Promise<void>((resolve) => this.#core.clock.endOfTurn(resolve));
-    await this.#node.flushed(asInternal({ timeoutMs: fetchTimeoutMs(state.bytes.length) })).catch(() => {});
-  }
-
-  #popHandover(): Value | undefined {
-    const handover = this.#handover;
-    if (handover === undefined) return undefined;
-    this.#handover = undefined;
-    handover.given.resolve();
-    // Otherwise a later holder would ask this node instead of the node that has the state.
-    this.#updateStatus({ hands: false });
-    return handover.state;
-  }
-
-  async #fetchHandover(): Promise<Value | undefined> {
-    const own = this.#popHandover();
-    if (own !== undefined) return own;
-    // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
-    for (const { pid, meta } of this.#others()) {
-      if (meta?.hands !== true) continue;
-      const bytes = Math.min(Math.max(0, Number(meta.stateBytes) || 0), this.#core.message.bytes);
-      try {
-        const given = await this.#node.call<{ readonly state: T } | undefined>(pid, "take", {
-          timeoutMs: fetchTimeoutMs(bytes),
-        });
-        if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
-      } catch (error) {
-        this.#core.logger.warn(
-          { singleton: this.#name, error },
-          "The handover state of a singleton did not arrive.",
-        );
-      }
-    }
-    return undefined;
-  }
-
   #updateStatus(change: Partial<CandidateStatus>): void {
     this.#status = { ...this.#status, ...change };
     if (this.#member.signal.aborted) return;
-    this.#node.groups.update(groupOf(this.#name), this.#member, () => this.#status);
+    try {
+      this.#node.groups.update(groupOf(this.#name), this.#member, () => this.#status);
+    } catch (error) {
+      // Abort listeners call this, and must not throw.
+      if (!(error instanceof BusClosedError))
+        this.#context.log.warn(
+          { singleton: this.#name, error },
+          "Cannot tell other nodes the status of a singleton.",
+        );
+    }
   }
 
   #others() {
-    const members = this.#node.groups.members<CandidateStatus | undefined>(groupOf(this.#name));
+    const members = this.#node.groups.members<CandidateStatus>(groupOf(this.#name));
     return members.filter(({ meta, pid }) => pid !== this.#member.pid && isCandidateStatus(meta));
   }
 
@@ -492,8 +425,4 @@ class Candidate<T> implements Singleton {
     const own = weightOf(this.#member.pid);
     return this.#others().filter(({ pid }) => weightOf(pid) > own).length;
   }
-}
-
-function fetchTimeoutMs(stateBytes: number): number {
-  return FETCH_STATE_MS + Math.ceil(stateBytes * FETCH_MS_PER_BYTE);
 }

@@ -42,12 +42,13 @@ export interface SingletonOptions {
  * `singleton:<name>`, shortened to 512 bytes.
  */
 export interface Singleton {
+  /** True from the end of `start` to the end of `stop`. With `strict`, it is false as soon as the lease is lost. */
   readonly runsHere: boolean;
   /** The process that holds the singleton's name, as known to this node. */
   readonly holder: Pid | undefined;
   /**
-   * Resolves when `start` has returned on some node, so that the name can be called. An instance that this node has replaced does not
-   * count. The default timeout is `limits.registerMs`.
+   * Resolves when the job takes calls on some node. An instance that is leaving does not count. The default timeout is
+   * `limits.registerMs`, and with `strict` at least three times the leases' `ttlMs`.
    *
    * @throws TimeoutError, which names the error of a failed `start`; BusClosedError
    */

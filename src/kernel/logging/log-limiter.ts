@@ -36,7 +36,12 @@ export class LogLimiter {
     this.#log("error", details, message);
   }
 
-  #log(level: "warn" | "error", details: object, message: string, trace?: TracePosition): void {
+  /** @param message as with `warn` */
+  info(details: object, message: string): void {
+    this.#log("info", details, message);
+  }
+
+  #log(level: "info" | "warn" | "error", details: object, message: string, trace?: TracePosition): void {
     const nowMs = monotonicNow(this.#clock);
     const { event, object = "" } = looseFields<"event" | "object">(details);
     const kind = `${object} ${typeof event === "string" ? event : ""} ${message}`;

@@ -26,19 +26,20 @@ export interface Reporter {
 const EXPECTED_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }";
 const GROUP_HINT = ". To reach a group, use multicall() or publish()";
 
+export function isStrict(to: Address): to is StrictNameAddress {
+  return typeof to === "object" && to !== null && !("pid" in to) && "strictName" in to;
+}
+
+export function isName(to: Address): to is NameAddress {
+  return typeof to === "object" && to !== null && !("pid" in to) && "name" in to;
+}
+
 /**
- * Resolves an address to a pid, using this node's name table. Undefined if the address is a name without a holder.
+ * Validates an address that is not a name, and returns its pid.
  *
  * @param path the argument's name in error messages
  */
-export function resolveAddress(
-  machine: NodeMachinePort,
-  to: Exclude<Address, StrictNameAddress>,
-  path = "to",
-): Pid | undefined {
-  if (typeof to === "object" && to !== null && !("pid" in to) && "name" in to) {
-    return holderOf(machine, to, path);
-  }
+export function pidOfAddress(to: Exclude<Address, StrictNameAddress | NameAddress>, path: string): Pid {
   if (isPid(to)) return to;
   if (typeof to === "object" && to !== null && "pid" in to) return toPid(to, path);
   const hint = typeof to === "object" && to !== null && "group" in to ? GROUP_HINT : "";

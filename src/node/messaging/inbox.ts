@@ -8,7 +8,7 @@ import { Value } from "../../kernel/values/value.ts";
 import type { ClusterMessage } from "../../machine/protocol.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../../runtime/calls/reply.ts";
 import { PeerClocks } from "../../runtime/overload/peer-clocks.ts";
-import { Delivery } from "../../runtime/processes/delivery.ts";
+import { Delivery, originOf } from "../../runtime/processes/delivery.ts";
 import {
   FLOW_FAMILY,
   type RawSegment,
@@ -23,6 +23,8 @@ import { mutablePayload, type Payload, readPayload, withTrace } from "../../wire
 import type { Messages } from "../../wire/schema.ts";
 import { attachTrace } from "../../wire/trace-wire.ts";
 import type { NodeCore } from "../core.ts";
+import type { NameSenders } from "../routes/name-senders.ts";
+import { isCloseRequest, type RouteReceiver } from "../routes/route-receiver.ts";
 import type { Scopes } from "../scopes/scopes.ts";
 import { keyOf, type ScopedName } from "../strict/key.ts";
 import { NODE_SERIAL, type Reporter } from "./addressing.ts";
@@ -35,6 +37,8 @@ interface InboxOptions {
   readonly scopes: Scopes;
   readonly clusterMessages: Messages<ClusterMessage>;
   readonly early: EarlyMessages;
+  readonly receiver: RouteReceiver;
+  readonly senders: NameSenders;
   readonly replies: ReplyChannel;
 }
 
@@ -88,7 +92,10 @@ export class Inbox {
 
   /** Drops the state kept for a node, including messages that were buffered because it never came up. */
   nodeDown(node: NodeId, hasLeft: boolean): void {
-    if (hasLeft) this.#received.forget(node);
+    if (hasLeft) {
+      this.#received.forget(node);
+      this.#options.receiver.nodeLeft(node);
+    }
     this.#clocks.forget(node);
     for (const reply of this.#pendingReplies.get(node)?.values() ?? []) reply.abandon("callerDown");
     this.#pendingReplies.delete(node);
@@ -96,15 +103,13 @@ export class Inbox {
   }
 
   /**
-   * Called once this node handles no more frames. Stalled nodes have not seen it leave, and may go on calling it when they resume.
-   * They are told which calls arrived, so that they can safely send the others elsewhere.
-   *
-   * @param lagging the nodes that have not confirmed the handover
+   * Called once this node handles no more frames. Calls may be on their way to it, and stalled nodes may call it when they resume.
+   * All peers are told which calls arrived, so that they can safely send the others elsewhere.
    */
-  reportLastCalls(lagging: readonly NodeId[]): void {
-    const { machine, outbox } = this.#options.core;
-    const suspects = machine.nodes().flatMap(({ id, state }) => (state === "suspect" ? [id] : []));
-    for (const node of new Set([...lagging, ...suspects, ...outbox.flow.silentNodes.ids]))
+  reportLastCalls(): void {
+    const { machine, outbox, self } = this.#options.core;
+    const peers = machine.nodes().flatMap(({ id }) => (id === self ? [] : [id]));
+    for (const node of new Set([...peers, ...outbox.flow.silentNodes.ids]))
       outbox.sendCallNotice(
         node,
         userMessages.encode({ kind: "lastReceived", call: this.#received.lastIdOf(node) }),
@@ -192,7 +197,7 @@ export class Inbox {
       this.reportMalformed(new MalformedError(`messages of ${node} that claim to be from ${prelude.from}`));
       return;
     }
-    const receive = this.#receiverOf(prelude);
+    const receive = this.#receiverOf(node, prelude);
     const destination = prelude.kind === "group" ? prelude.group : undefined;
     const { buffer } = content;
     while (reader.next()) {
@@ -205,13 +210,19 @@ export class Inbox {
   }
 
   /** Returns the function that delivers each message of a repeated segment. */
-  #receiverOf(prelude: Prelude): (message: Payload) => void {
-    const { counts, processes } = this.#options.core;
+  #receiverOf(node: NodeId, prelude: Prelude): (message: Payload) => void {
+    const {
+      core: { counts },
+      receiver,
+    } = this.#options;
     const { from } = prelude;
     if (prelude.kind === "send") {
       const strictKey = keyOfHolding(prelude.holding);
+      const origin = originOf(node, prelude.route);
       return (message) => {
-        if (!processes.deliver(prelude.to, new Delivery(message, from, strictKey)))
+        if (
+          !receiver.deliver(prelude.to, new Delivery(message, from, strictKey, undefined, undefined, origin))
+        )
           counts.messages.undelivered += 1;
       };
     }
@@ -245,6 +256,9 @@ export class Inbox {
         case "lastReceived":
           this.#options.core.calls.nodeStopped(node, message.call);
           return;
+        case "returned":
+          this.#handleReturned(node, message);
+          return;
         case "clockStood":
           this.#clocks.forget(node);
           return;
@@ -275,11 +289,31 @@ export class Inbox {
     const trace = tracer?.at(decoded.trace?.context);
     const arrived = { from: node, id: call, timeoutMs, isImpatient, atMs, trace, lateMs: lateMs ?? 0 };
     const reply = new RemoteReply(this.#options.replies, arrived, this.#pendingRepliesOf(node));
-    const delivery = new Delivery(decoded, from, keyOfHolding(holding), reply, chain);
+    const delivery = new Delivery(
+      decoded,
+      from,
+      keyOfHolding(holding),
+      reply,
+      chain,
+      originOf(node, message.route),
+    );
     delivery.isLate = lateMs === undefined || lateMs > LATE_MS;
     delivery.isForOnStop = message.isForOnStop;
-    if (to === NODE_SERIAL && this.reporter !== undefined) this.reporter.answer(delivery.message, reply);
-    else processes.deliver(to, delivery);
+    const { receiver } = this.#options;
+    const request = to === NODE_SERIAL ? delivery.message : undefined;
+    if (to === NODE_SERIAL && isCloseRequest(request)) reply.answer(receiver.closeRoute(node, request));
+    else if (to === NODE_SERIAL && this.reporter !== undefined) this.reporter.answer(request, reply);
+    else receiver.deliver(to, delivery);
+  }
+
+  #handleReturned(
+    node: NodeId,
+    { from, payload, route, span }: Extract<UserMessage, { kind: "returned" }>,
+  ): void {
+    const { core, senders } = this.#options;
+    if (isSpoofedSender(core.self, from))
+      throw new MalformedError(`a message of ${from} that ${node} has returned to another node`);
+    senders.takeBack(route, { value: Value.fromBytes(payload).ownedCopy(), from, span });
   }
 
   #pendingRepliesOf(node: NodeId): HashTable<number, RemoteReply> {

@@ -1,15 +1,17 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../../kernel/errors/errors.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { isInternal, isUrgent } from "../../kernel/internal-symbols.ts";
+import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { PidParser } from "../../kernel/pid-parser.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
 import type { Caller } from "../../runtime/calls/caller.ts";
 import { completeOutcome, markNotStarted } from "../../runtime/calls/outcome.ts";
-import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
+import type { CallObserver, PendingCall } from "../../runtime/calls/pending-calls.ts";
 import { RemoteCall } from "../../runtime/calls/remote-call.ts";
 import { LocalReply } from "../../runtime/calls/reply.ts";
-import { Delivery } from "../../runtime/processes/delivery.ts";
+import { Delivery, originOf } from "../../runtime/processes/delivery.ts";
+import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import { callerCodeOf } from "../../runtime/telemetry/metrics.ts";
 import type { Span } from "../../runtime/telemetry/tracer.ts";
 import type { PidLike } from "../../runtime/types.ts";
@@ -19,9 +21,11 @@ import type { Stream } from "../../wire/frame.ts";
 import { repeatedStream, userMessages } from "../../wire/message-wire.ts";
 import { mutablePayload, payloadOf, withTrace } from "../../wire/payload.ts";
 import type { NodeCore } from "../core.ts";
-import { keyOf, type ScopedName } from "../strict/key.ts";
+import { NameSenders } from "../routes/name-senders.ts";
+import type { HolderRoute } from "../routes/route.ts";
+import { type CloseRequest, RouteReceiver } from "../routes/route-receiver.ts";
+import type { OutgoingCall, RoutedName, Transport } from "../routes/types.ts";
 import type { Leases } from "../strict/leases.ts";
-import { isStrict, StrictMessaging } from "../strict/strict-messaging.ts";
 import type {
   Address,
   CallOptions,
@@ -30,28 +34,49 @@ import type {
   NameAddress,
   SendOptions,
 } from "../types.ts";
-import { checkFrom, membersOf, missingNameHint, NODE_SERIAL, resolveAddress } from "./addressing.ts";
+import {
+  checkFrom,
+  checkName,
+  isName,
+  isStrict,
+  membersOf,
+  missingNameHint,
+  NODE_SERIAL,
+  pidOfAddress,
+} from "./addressing.ts";
 import { startOutgoing } from "./tracing.ts";
 
-/** A resolved address: a pid, a strict name that still needs a lookup, or undefined for a name without a holder. */
-type Target = Pid | ScopedName | undefined;
+/** A resolved address: a pid, a name that has its own sender, or undefined for a name without a holder. */
+type Target = Pid | RoutedName | undefined;
 
 const NO_CALLER: Caller = { from: undefined, chain: undefined, span: undefined, onStop: undefined };
 
 /** Implements `send`, `call` and `multicall`: resolves the recipient, encodes the message and routes it. */
 export class Messaging {
+  readonly senders: NameSenders;
+  readonly receiver: RouteReceiver;
   readonly #core: NodeCore;
-  readonly #strict: StrictMessaging;
   readonly #callees = new PidParser();
   /** Caches the stream of the last remote send, because the next send often goes to the same process. */
-  #lastStream: { readonly to: Pid; readonly from: Pid | undefined; readonly stream: Stream } | undefined;
+  #lastStream:
+    | {
+        readonly to: Pid;
+        readonly from: Pid | undefined;
+        readonly route: HolderRoute | undefined;
+        readonly stream: Stream;
+      }
+    | undefined;
 
-  constructor(core: NodeCore, leases: Leases | undefined) {
+  constructor(core: NodeCore, leases: Leases | undefined, deadlines: Deadlines, log: LogLimiter) {
     this.#core = core;
-    this.#strict = new StrictMessaging(core, leases, {
-      deliver: (to, value, from, span, holding) => this.#deliver(to, value, from, span, holding),
-      call: async (to, value, caller, wait, holding) => this.#begin(to, value, caller, wait, holding).promise,
-    });
+    const transport: Transport = {
+      send: (route, { from, span, value }) => this.#deliver(route.pid, value, from, span, route),
+      call: (route, { caller, value }, wait, observer) =>
+        this.#begin(route.pid, value, caller, wait, route, observer),
+      close: (route) => this.#closeRoute(route),
+    };
+    this.senders = new NameSenders({ core, deadlines, log, transport }, leases);
+    this.receiver = new RouteReceiver(core, leases, this.senders);
   }
 
   send(to: Address, message: unknown, options: SendOptions | undefined): void {
@@ -62,13 +87,13 @@ export class Messaging {
   }
 
   #send(to: Address, message: unknown, options: SendOptions | undefined, span: string | undefined): void {
-    const { counts, machine, message: limit, self } = this.#core;
-    const strict = isStrict(to) ? this.#strict.check(to, "to") : undefined;
-    const pid = isStrict(to) ? undefined : resolveAddress(machine, to);
+    const { counts, message: limit, self } = this.#core;
+    const target = this.#resolve(to, "to");
     const from = checkFrom(self, options?.from);
     const value = Value.encode(message, limit, "message");
-    if (strict !== undefined) this.#strict.send(strict, value, from, span);
-    else if (pid === undefined || !this.#deliver(pid, value, from, span)) counts.messages.undelivered += 1;
+    if (typeof target === "object") this.senders.of(target).send({ value, from, span });
+    else if (target === undefined || !this.#deliver(target, value, from, span))
+      counts.messages.undelivered += 1;
     else if (isUrgent(options)) this.#core.scheduler.flushEarly();
   }
 
@@ -98,6 +123,7 @@ export class Messaging {
     const value = Value.encode(message, limit, "message");
     const wait = toWaitOptions("call", options, limits.callMs);
     if (typeof target === "string") return this.#begin(target, value, caller, wait, undefined).promise;
+    if (target !== undefined) return this.senders.of(target).call({ value, caller, wait, callee: undefined });
     return this.#callTarget(target, to, value, caller, wait).then((reply) => reply.value);
   }
 
@@ -160,10 +186,30 @@ export class Messaging {
   }
 
   #resolve(to: Address, path: string): Target {
-    return isStrict(to) ? this.#strict.check(to, path) : resolveAddress(this.#core.machine, to, path);
+    const { machine } = this.#core;
+    if (isStrict(to)) {
+      const { name, scope } = checkName(machine, to, "strictName", path);
+      this.senders.requireLeases();
+      return { scope, name, isStrict: true };
+    }
+    if (!isName(to)) return pidOfAddress(to, path);
+    const scoped = checkName(machine, to, "name", path);
+    const { name, scope } = scoped;
+    return this.senders.isRouted(scoped)
+      ? { scope, name, isStrict: false }
+      : machine.names(scope)?.whereis(name)?.pid;
   }
 
-  /** Calls the target. Also returns the pid that replied, which for a strict name is not known in advance. */
+  async #closeRoute({ id, node, pid }: HolderRoute): Promise<boolean> {
+    const { limits, self } = this.#core;
+    const request: CloseRequest = { kind: "closeRoute", route: id, serial: serialOfPid(pid) };
+    // The refusal that closes the route is still being handled, and must be queued before any other.
+    await undefined;
+    if (node === self) return this.receiver.closeRoute(node, request);
+    return (await this.callNode(node, request, limits.callMs)) === true;
+  }
+
+  /** Calls the target. Also returns the pid that replied, which for a routed name is not known in advance. */
   async #callTarget(
     target: Target,
     to: Address,
@@ -175,8 +221,11 @@ export class Messaging {
       const { name, scope } = to as NameAddress;
       throw markNotStarted(new NoSuchNameError(name, missingNameHint(this.#core, name, scope)));
     }
-    if (typeof target === "object") return this.#strict.call(target, value, caller, wait);
-    return { pid: target, value: await this.begin(target, value, wait, caller).promise };
+    if (typeof target === "string")
+      return { pid: target, value: await this.begin(target, value, wait, caller).promise };
+    const call: OutgoingCall = { value, caller, wait, callee: undefined };
+    const answer = await this.senders.of(target).call(call);
+    return { pid: call.callee as Pid, value: answer };
   }
 
   /** Returns false if the message is known to be undeliverable. */
@@ -185,37 +234,43 @@ export class Messaging {
     value: Value,
     from: Pid | undefined,
     span: string | undefined,
-    holding?: ScopedName,
+    route?: HolderRoute,
   ): boolean {
-    const { machine, outbox, processes, self } = this.#core;
-    const node = nodeOfPid(to);
+    const { machine, outbox, self } = this.#core;
+    const node = route?.node ?? nodeOfPid(to);
     if (node === self) {
-      const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
-      return processes.deliver(
+      const payload = withTrace(payloadOf(value), span);
+      const origin = originOf(self, route?.id);
+      return this.receiver.deliver(
         serialOfPid(to),
-        new Delivery(withTrace(payloadOf(value), span), from, strictKey),
+        new Delivery(payload, from, route?.strictKey, undefined, undefined, origin),
       );
     }
     if (!machine.isUp(node) || hasInvalidSerial(to)) return false;
-    const stream =
-      holding === undefined && span === undefined
-        ? this.#streamTo(to, from)
-        : repeatedStream({ kind: "send", to: serialOfPid(to), from, holding, span });
+    const stream = this.#streamTo(to, from, span, route);
     outbox.checkRoom(stream, value.bytes, node);
     outbox.sendTo(node, stream, value.bytes);
     return true;
   }
 
-  #streamTo(to: Pid, from: Pid | undefined): Stream {
-    if (this.#lastStream?.to === to && this.#lastStream.from === from) return this.#lastStream.stream;
+  #streamTo(
+    to: Pid,
+    from: Pid | undefined,
+    span: string | undefined,
+    route: HolderRoute | undefined,
+  ): Stream {
+    const last = this.#lastStream;
+    if (span === undefined && last?.to === to && last.from === from && last.route === route)
+      return last.stream;
     const stream = repeatedStream({
       kind: "send",
       to: serialOfPid(to),
       from,
-      holding: undefined,
-      span: undefined,
+      holding: route?.holding,
+      span,
+      route: route?.id,
     });
-    this.#lastStream = { to, from, stream };
+    if (span === undefined) this.#lastStream = { to, from, route, stream };
     return stream;
   }
 
@@ -224,28 +279,37 @@ export class Messaging {
     value: Value,
     caller: Caller,
     wait: WaitOptions,
-    holding: ScopedName | undefined,
+    route: HolderRoute | undefined,
+    observer?: CallObserver,
   ): PendingCall {
     const { calls, machine, message, processes, self } = this.#core;
     const { node, serial } = this.#callees.parse(pid);
     const process = node === self ? processes.get(serial) : undefined;
     if (!machine.isUp(node)) throw markNotStarted(new NodeDownError(node));
-    if ((node === self && process === undefined) || !Number.isSafeInteger(serial))
+    if ((node === self && process === undefined && route === undefined) || !Number.isSafeInteger(serial))
       throw markNotStarted(new NoSuchProcessError(pid));
     const call = calls.begin(pid, wait, process === undefined ? value.bytes.length : 0);
     caller.onStop?.track(call.promise);
-    if (process !== undefined) {
-      const strictKey = holding === undefined ? undefined : keyOf(holding.scope, holding.name);
+    call.observer = observer;
+    if (node === self) {
       const reply = new LocalReply(call, message);
       const { chain, from, onStop, span } = caller;
-      const payload = process.settings.hasMutableCalls === true ? mutablePayload(value) : payloadOf(value);
-      const delivery = new Delivery(withTrace(payload, span), from, strictKey, reply, chain);
+      const payload = process?.settings.hasMutableCalls === true ? mutablePayload(value) : payloadOf(value);
+      const delivery = new Delivery(
+        withTrace(payload, span),
+        from,
+        route?.strictKey,
+        reply,
+        chain,
+        originOf(self, route?.id),
+      );
       delivery.isForOnStop = onStop !== undefined;
-      processes.deliverTo(process, delivery);
+      if (process !== undefined && route === undefined) processes.deliverTo(process, delivery);
+      else this.receiver.deliver(serial, delivery);
       return call;
     }
     try {
-      this.#sendRemoteCall(node, serial, call, wait.timeoutMs, value, caller, holding);
+      this.#sendRemoteCall(node, serial, call, wait.timeoutMs, value, caller, route);
     } catch (error) {
       call.reject(markNotStarted(error));
     }
@@ -259,7 +323,7 @@ export class Messaging {
     timeoutMs: number,
     { bytes: payload }: Value,
     caller: Caller,
-    holding: ScopedName | undefined,
+    route: HolderRoute | undefined,
   ): void {
     const { chain, from, span } = caller;
     // The fields are listed explicitly, because spreading two objects costs more than the rest of this function.
@@ -270,12 +334,13 @@ export class Messaging {
       timeoutMs: Math.ceil(timeoutMs),
       payload,
       from,
-      holding,
+      holding: route?.holding,
       sentAtMs: call.dueAtMs - timeoutMs,
       chain,
       span,
       isImpatient: call.isImpatient,
       isForOnStop: caller.onStop !== undefined,
+      route: route?.id,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();

@@ -145,6 +145,11 @@ export class Leases implements LeaseHost, CommandTable {
     return lease?.pid === process.pid && lease.isHeld() ? lease.token : undefined;
   }
 
+  /** Unlike `tokenOf`, this does not read the clock, so it can be true for a lease that has just expired. */
+  isGrantedTo(pid: Pid, key: string): boolean {
+    return this.#held.get(key)?.pid === pid;
+  }
+
   isHeldHere(key: string): boolean {
     return this.#held.get(key)?.isHeld() === true;
   }

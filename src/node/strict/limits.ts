@@ -25,8 +25,8 @@ export const BACKSTOP_MS = 100;
 export const MAX_IN_FLIGHT = 512;
 
 /**
- * The initial and maximum backoff before a call is retried because its recipient did not hold the strict name. It doubles each
- * time.
+ * The initial and maximum backoff before messages go again to a process that has refused them, but still seems to hold the name.
+ * It doubles each time.
  */
 export const RETRY_MS = { first: 10, last: 250 } as const;
 

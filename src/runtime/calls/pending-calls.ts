@@ -10,6 +10,13 @@ import type { SignalledReply } from "./call-signal.ts";
 import { markNotStarted } from "./outcome.ts";
 import type { RemoteCall } from "./remote-call.ts";
 
+/** Follows a call to a name that may move. */
+export interface CallObserver {
+  /** Called synchronously when the call fails. If it returns a promise, that becomes the call's result. */
+  retry(error: unknown, dueAtMs: number): Promise<unknown> | undefined;
+  onSettled(): void;
+}
+
 /** An outgoing call that is waiting for its reply. */
 export class PendingCall extends Wait<unknown> {
   readonly id = this.serial;
@@ -23,6 +30,7 @@ export class PendingCall extends Wait<unknown> {
   /** Describes the slow callback that blocks this call, if the callee has reported one. */
   blocker: string | undefined;
   abandonedAtMs: number | undefined;
+  observer: CallObserver | undefined;
   readonly #calls: Calls;
   readonly #signal: AbortSignal | undefined;
 
@@ -53,6 +61,12 @@ export class PendingCall extends Wait<unknown> {
     this.resolve(undefined);
   }
 
+  override reject(error: unknown): void {
+    const retried = this.settled ? undefined : this.observer?.retry(error, this.dueAtMs);
+    if (retried === undefined) super.reject(error);
+    else this.resolve(retried);
+  }
+
   protected override describe(operation: string): string {
     return `${operation} to ${this.callee}`;
   }
@@ -67,6 +81,7 @@ export class PendingCall extends Wait<unknown> {
 
   protected override onSettled(): void {
     this.local?.abandon("cancelled");
+    this.observer?.onSettled();
   }
 
   protected override onAbandoned(isSuperseded = false): void {
@@ -124,8 +139,9 @@ export class Calls {
   nodeDown(node: NodeId): void {
     const lastReceived = this.#lastReceived.get(node) ?? Number.POSITIVE_INFINITY;
     this.#lastReceived.delete(node);
-    for (const call of this.#byId.values()) {
-      if (!isPidOnNode(call.callee, node)) continue;
+    const calls = this.#byId.values().filter(({ callee }) => isPidOnNode(callee, node));
+    // Calls that are retried must keep their order.
+    for (const call of calls.sort((one, other) => one.id - other.id)) {
       call.remote?.cancel();
       const error = new NodeDownError(node);
       call.reject(call.id > lastReceived ? markNotStarted(error) : error);

@@ -1,4 +1,4 @@
-import type { Pid } from "../../kernel/ids.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
 import { copyOf, isShared, type MessageTrace, type Payload } from "../../wire/payload.ts";
@@ -6,6 +6,12 @@ import type { ReplyTo } from "../calls/reply.ts";
 
 /** The memory overhead of a delivery, excluding its message. A call also has a reply, promises and table entries. */
 const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
+
+/** The route on which a message to a strict name or a singleton came. If the process will not handle it, it goes back there. */
+export interface Origin {
+  readonly node: NodeId;
+  readonly route: number;
+}
 
 /** One message queued for the handler of one process, or for all group members on this node. */
 export class Delivery {
@@ -17,6 +23,7 @@ export class Delivery {
   /** The callers that may be waiting for the answer. */
   declare readonly chain: CallChain | undefined;
   declare readonly trace: MessageTrace | undefined;
+  declare readonly origin: Origin | undefined;
   /** The estimated memory of this delivery. */
   declare bytes: number;
   /** True if the call arrived so late that its cancellation may already be waiting, unread, in the socket. */
@@ -35,6 +42,7 @@ export class Delivery {
     strictKey?: string,
     reply?: ReplyTo,
     chain?: CallChain,
+    origin?: Origin,
   ) {
     this.#content = isShared(content) ? content : copyOf(content);
     this.bytes = bytes + (reply === undefined ? OVERHEAD_BYTES.message : OVERHEAD_BYTES.call);
@@ -43,6 +51,7 @@ export class Delivery {
     this.reply = reply;
     this.chain = chain;
     this.trace = trace;
+    this.origin = origin;
   }
 
   /** Creates a delivery for several receivers. An unshareable message is queued once, and copied as each handler starts. */
@@ -66,4 +75,8 @@ export class Delivery {
   get message(): unknown {
     return this.#isCopied ? copyOf(this.#content) : this.#content;
   }
+}
+
+export function originOf(node: NodeId, route: number | undefined): Origin | undefined {
+  return route === undefined ? undefined : { node, route };
 }

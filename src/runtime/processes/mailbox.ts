@@ -2,7 +2,7 @@ import type { ByteBudget, MemoryLimit } from "../../kernel/memory/byte-budget.ts
 import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { Delivery } from "./delivery.ts";
 
-/** A placeholder for a call that has expired in the middle of the queue. */
+/** A placeholder for a message that was removed from the middle of the queue. */
 export const EXPIRED = new Delivery({ content: undefined, bytes: 0 }, undefined);
 
 /** How often expired calls are removed from a queue that does not move. */
@@ -42,6 +42,8 @@ export class Mailbox {
   calls = 0;
   queuedBytes = 0;
   #heldBytes = 0;
+  /** A message with an `origin` that has left the queue, while its process checks the leases. */
+  unchecked: Delivery | undefined;
 
   constructor(capacity: number, inbound: ByteBudget) {
     this.#capacity = capacity;
@@ -120,8 +122,26 @@ export class Mailbox {
 
   /** Removes and releases the calls for which `isExpired` is true. */
   removeCalls(isExpired: (delivery: Delivery) => boolean): void {
+    this.#remove((delivery) => delivery.reply !== undefined && isExpired(delivery));
+  }
+
+  /** Removes the messages that match, and returns them in order. */
+  takeAll(matches: (delivery: Delivery) => boolean): readonly Delivery[] {
+    const first = this.unchecked !== undefined && matches(this.unchecked) ? this.takeUnchecked() : undefined;
+    const taken = first === undefined ? [] : [first];
+    if (this.length > 0) this.#remove((delivery) => matches(delivery) && taken.push(delivery) > 0);
+    return taken;
+  }
+
+  takeUnchecked(): Delivery | undefined {
+    const { unchecked } = this;
+    this.unchecked = undefined;
+    return unchecked;
+  }
+
+  #remove(matches: (delivery: Delivery) => boolean): void {
     const replace = (delivery: Delivery): Delivery => {
-      if (delivery.reply === undefined || !isExpired(delivery)) return delivery;
+      if (delivery === EXPIRED || !matches(delivery)) return delivery;
       this.#dequeued(delivery);
       this.release(delivery);
       return EXPIRED;

@@ -40,6 +40,8 @@ export interface ProcessHost<P> {
   failed(process: P, error: unknown, delivery?: Delivery): void;
   /** Counts messages that were never handled. */
   undelivered(messages: number): void;
+  /** Returns a message with an `origin` to its sender. */
+  refused(process: P, delivery: Delivery): void;
   /** Counts a call that was not started because its caller had given up. */
   expired(): void;
   /** Counts a call that was refused because it would have been answered too late. */

@@ -49,7 +49,6 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
   /** How many messages have started. */
   started = 0;
   #running: LinkedList<Run> | undefined;
-  /** The delivery whose handler is running synchronously right now. */
   #current: Delivery | undefined;
   /** True while handling is deferred until the end of the event-loop turn. */
   #isDeferred = false;
@@ -96,6 +95,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
 
   get queuedMessages(): number {
     return this.#mailbox?.length ?? 0;
+  }
+
+  /** The message whose handler is running synchronously right now. */
+  get current(): Delivery | undefined {
+    return this.#current;
   }
 
   readGauges(gauges: Gauges): void {
@@ -151,6 +155,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     if (!hasRoomForTwo) runQueue.waitsForRead = false;
     if (!this.queued && this.handling() < this.settings.concurrency) this.#schedule();
     return true;
+  }
+
+  /** Takes the matching messages out of the mailbox, and returns them in order. */
+  removeMessages(matches: (delivery: Delivery) => boolean): readonly Delivery[] {
+    return this.#mailbox?.takeAll(matches) ?? [];
   }
 
   /** Releases the message of a running call, unless it is shared. Used by the handler's context. */
@@ -222,6 +231,8 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
       mailbox.release(delivery);
     }
     this.#running = undefined;
+    for (const delivery of this.removeMessages(({ origin }) => origin !== undefined))
+      this.#host.refused(this, delivery);
     let lost = 0;
     for (let delivery = mailbox.shift(); delivery !== undefined; delivery = mailbox.shift()) {
       if (delivery === EXPIRED) continue;
@@ -315,8 +326,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     const host = this.#host;
     if (reply !== undefined && !this.#admit().mayBegin(mailbox, delivery, reply)) return false;
     this.started += 1;
+    // These checks can end the process or its job. This message must then go back before those that are still in the mailbox.
+    if (delivery.origin !== undefined) mailbox.unchecked = delivery;
     host.beforeHandler();
     const token = strictKey === undefined ? undefined : host.tokenOf(this, strictKey);
+    if (delivery.origin !== undefined && mailbox.takeUnchecked() === undefined) return false;
     const isReachable = this.#reason === undefined && (strictKey === undefined || token !== undefined);
     if (!isReachable || handler === undefined) return this.#drop(delivery, isReachable);
     this.#current = delivery;
@@ -347,7 +361,8 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
 
   #drop(delivery: Delivery, lacksHandler: boolean): false {
     const { reply } = delivery;
-    if (reply === undefined) this.#host.undelivered(1);
+    if (delivery.origin !== undefined && !lacksHandler) this.#host.refused(this, delivery);
+    else if (reply === undefined) this.#host.undelivered(1);
     else if (lacksHandler) reply.fail({ cause: "threw", error: new Error("The process has no handler.") });
     else reply.fail(undelivered(delivery));
     return false;

@@ -130,8 +130,8 @@ export const CALLBACKS: readonly Mutant[] = [
     "singletons: the state is not handed over to the next instance",
     [INVARIANT_SINGLETON_HANDS_OVER_STATE],
     140,
-    SINGLETON,
-    "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
+    "src/features/singleton/handover.ts",
+    "this.#group.updateStatus({ hands: true, stateBytes: state.bytes.length });",
     "",
   ),
   defineMutant(
@@ -155,7 +155,7 @@ export const CALLBACKS: readonly Mutant[] = [
     tier: "objects",
     edits: [
       { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
-      { file: SINGLETON, find: "[hold.lost, this.#leaving.signal]", replace: "[this.#leaving.signal]" },
+      { file: SINGLETON, find: 'hold.lost.addEventListener("abort", end, { once: true });', replace: "" },
     ],
     detectedBy: [INVARIANT_EXACTLY_ONE_SINGLETON],
     seeds: 570,

@@ -62,6 +62,11 @@ export class Shells {
     return [settings, { clock, random, host: "host", bus: settings.bus ?? this.network.bus(name) }];
   }
 
+  /** The log without the lines about normal events. */
+  get problems(): LogLine[] {
+    return this.log.filter(({ level }) => level === "warn" || level === "error");
+  }
+
   async startAll<const N extends readonly string[]>(...names: N): Promise<{ [K in keyof N]: ClusterNode }> {
     const nodes: ClusterNode[] = [];
     for (const name of names) nodes.push(await this.start(name));

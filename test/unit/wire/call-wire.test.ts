@@ -9,6 +9,7 @@ const call = {
   payload: Uint8Array.of(0xc0),
   from: undefined,
   holding: undefined,
+  route: undefined,
   sentAtMs: undefined,
   chain: undefined,
   isForOnStop: false,

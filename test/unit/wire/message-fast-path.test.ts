@@ -11,7 +11,7 @@ const payload = Uint8Array.of(1, 2);
 const call = {
   kind: "call",
   ...{ to: 7, call: 8, timeoutMs: 9, payload, sentAtMs: 1.5, isImpatient: false, isForOnStop: false },
-  ...{ from: undefined, holding: undefined, chain: undefined, span: undefined },
+  ...{ from: undefined, holding: undefined, route: undefined, chain: undefined, span: undefined },
 } as const;
 
 test.each<[string, UserMessage]>([
@@ -27,6 +27,8 @@ test.each<[string, UserMessage]>([
   ["a traced call", { ...call, span: `00-${"a".repeat(32)}-${"b".repeat(16)}-01` }],
   ["a call that may be aborted", { ...call, isImpatient: true }],
   ["a call from an onStop hook", { ...call, isForOnStop: true }],
+  ["a call on a route", { ...call, route: 5 }],
+  ["an impatient call on a route", { ...call, route: 5, isImpatient: true }],
 ])("the optimised and generic encoders produce the same bytes for a message: %s", (_, message) => {
   const bytes = userMessages.encode(message);
   expect(bytes).toEqual(withoutFastPath.encode(message));

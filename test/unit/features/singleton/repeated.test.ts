@@ -121,7 +121,7 @@ test("a successful start resets a singleton's backoff and its reported failure",
       await expect(job.ready({ timeoutMs: 500 })).rejects.toThrow("failure 1");
       await expect(job.ready({ timeoutMs: 1_000 })).rejects.toThrow("failure 2");
       await job.ready();
-      expect(statuses(a)).toEqual([{ strict: false, runs: true, hands: false }]);
+      expect(statuses(a)).toMatchObject([{ strict: false, runs: true, hands: false, failed: undefined }]);
       const [firstMs = 0, ...retriesMs] = startsMs.splice(0);
       expect(retriesMs.map((ms) => Math.round((ms - firstMs) / 1_000))).toEqual([1, 3]);
       await a.names.unregister("job");

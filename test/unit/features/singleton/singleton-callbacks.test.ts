@@ -35,7 +35,9 @@ test.each([
   await shells.run(500);
   expect(stops).toBe(1);
   expect(handed).toEqual({ leave: [7], stop: [undefined] }[how] ?? []);
-  expect(shells.log).toEqual([]);
+  expect(shells.problems).toMatchObject(
+    how === "lose the name" ? [{ message: expect.stringContaining("lost its name") }] : [],
+  );
 });
 
 test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
@@ -46,7 +48,7 @@ test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
     await shells.run(500);
     expect(job.runsHere).toBe(true);
     await shells.until(job.leave());
-    expect(shells.log).toMatchObject([{ message: expect.stringContaining("cannot stop it") }]);
+    expect(shells.problems).toMatchObject([{ message: expect.stringContaining("cannot stop it") }]);
   },
 );
 
@@ -56,7 +58,7 @@ test("a singleton stops without a warning if its cleanup function returns an uns
   a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
   await shells.run(500);
   await shells.until(cleanup.leave());
-  expect([await shells.until(a.call({ name: "adder" }, { count: 1 })), shells.log]).toEqual([2, []]);
+  expect([await shells.until(a.call({ name: "adder" }, { count: 1 })), shells.problems]).toEqual([2, []]);
 });
 
 test("each start of a singleton gets its own mutable copy of the previous instance's state", async () => {
@@ -94,7 +96,7 @@ test.each(["start", "stop"])(
     expect(next.runsHere).toBe(false);
     await shells.run(1_000);
     expect([next.runsHere, role?.signal.aborted, role?.isHeld()]).toEqual([true, true, false]);
-    expect(shells.log).toMatchObject([{ details: { singleton: "job", error: { code: "TIMEOUT" } } }]);
+    expect(shells.problems).toMatchObject([{ details: { singleton: "job", error: { code: "TIMEOUT" } } }]);
     await shells.until(first.leave());
   },
 );
@@ -134,7 +136,7 @@ test("by default, a singleton whose start() hangs does not fail over to another 
   const { shells, starts } = await withStandby(never);
   await shells.run(130_000);
   expect(starts).toEqual(["a"]);
-  expect(shells.log).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
+  expect(shells.problems).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
 });
 
 test("a node abandons a singleton's hanging start() 30 s after singleton.leave() is called", async () => {
@@ -145,7 +147,7 @@ test("a node abandons a singleton's hanging start() 30 s after singleton.leave()
   expect(starts).toEqual(["a"]);
   await shells.until(left, 2_000);
   await shells.eventually(() => starts.length === 2, 1_000);
-  expect(shells.log.at(-1)).toMatchObject({
+  expect(shells.problems.at(-1)).toMatchObject({
     details: { error: { message: expect.stringMatching(/leaving/) } },
   });
 });
@@ -220,7 +222,7 @@ test("a lease-backed singleton does not start on another node while its stop() h
   void first.leave();
   await shells.run(70_000);
   expect(next.runsHere).toBe(false);
-  expect(shells.log).toMatchObject([{ details: { callback: "stop", singleton: "job" } }]);
+  expect(shells.problems).toMatchObject([{ details: { callback: "stop", singleton: "job" } }]);
   await shells.until(a.drain({ deadlineMs: 1_000 }), 2_000);
   await shells.eventually(() => next.runsHere, 2_000);
 });

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import type { Role } from "../../../../src/features/singleton/types.ts";
-import { InvalidArgumentError, NoSuchProcessError } from "../../../../src/kernel/errors/errors.ts";
+import { InvalidArgumentError } from "../../../../src/kernel/errors/errors.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
 import { setUp, stall, TTL_MS } from "../../node/strict/fixture.ts";
 
@@ -154,10 +154,9 @@ test("a singleton's handed-over state includes calls that finish while it stops"
   atWork();
   expect(await shells.until(slow)).toBe(10);
   await shells.until(left);
-  // The queued call never started. The caller gets an error and can retry on the next instance.
-  expect(await shells.until(late)).toBeInstanceOf(NoSuchProcessError);
+  expect(await shells.until(late)).toBe(110);
   await shells.run(1_000);
-  expect(await shells.until(b.call({ name: "sum" }, 1))).toBe(11);
+  expect(await shells.until(b.call({ name: "sum" }, 1))).toBe(111);
 });
 
 test("a singleton restarts as one instance after its name is unregistered or its node stops", async () => {

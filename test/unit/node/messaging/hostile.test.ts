@@ -37,7 +37,10 @@ describe("a malicious cluster member", () => {
     const own = makePid(bad.parts.core.self, 1);
     const payload = pack("hi");
     for (const from of [process.pid, own]) {
-      await inject(repeatedStream({ kind: "send", to, from, holding, span: undefined }), payload);
+      await inject(
+        repeatedStream({ kind: "send", to, from, holding, span: undefined, route: undefined }),
+        payload,
+      );
       await inject(
         repeatedStream({
           kind: "group",
@@ -59,6 +62,7 @@ describe("a malicious cluster member", () => {
             span: undefined,
             isImpatient: false,
             isForOnStop: false,
+            route: undefined,
           },
         }),
       );
@@ -85,7 +89,14 @@ describe("a malicious cluster member", () => {
 
   test("arbitrary bytes from a malicious node are dropped, and valid messages still arrive", async () => {
     const { good, inject, seen, shells, to } = await setUp("hostile bytes");
-    const valid = repeatedStream({ kind: "send", to, from: undefined, holding, span: undefined });
+    const valid = repeatedStream({
+      kind: "send",
+      to,
+      from: undefined,
+      holding,
+      span: undefined,
+      route: undefined,
+    });
     const streams: Stream[] = [
       USER,
       STATE,
@@ -187,6 +198,7 @@ describe("a malicious cluster member", () => {
       from: undefined,
       holding,
       span: undefined,
+      route: undefined,
     });
     for (let count = 0; count < 1_000; count += 1) bad.parts.core.outbox.sendTo(good.id, stream, pack(count));
     good.groups.publish("g", "fine");
@@ -224,6 +236,7 @@ describe("a node without a handshake", () => {
       from: undefined,
       holding,
       span: undefined,
+      route: undefined,
     });
     other.parts.core.outbox.sendTo(good.id, stream, pack("boo"));
     other.parts.core.outbox.flush();

@@ -237,7 +237,7 @@ describe("a message to a lease-backed name", () => {
     await shells.until(lease.release());
     c.send({ strictName: "x" }, "to nobody");
     await shells.run(50);
-    expect(a.stats().messages.undelivered).toBe(1);
+    expect(c.stats().messages.undelivered).toBe(1);
     expect(await failure(c.call({ strictName: "x" }, 2))).toBeInstanceOf(NoSuchNameError);
     const next = b.spawn((message) => message);
     await shells.until(b.strictNames.register("x", next));

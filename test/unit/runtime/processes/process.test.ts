@@ -80,6 +80,7 @@ function setUp() {
     checkReason,
     beforeHandler: () => {},
     wrap: (handler) => handler,
+    refused: () => {},
     tokenOf: () => undefined,
   };
   let serial = 0;

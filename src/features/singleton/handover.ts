@@ -1,0 +1,120 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
+import type { Member } from "../../groups/types.ts";
+import { asInternal } from "../../kernel/internal-symbols.ts";
+import { waitAtMost } from "../../kernel/time/clock.ts";
+import { Envelope, Value } from "../../kernel/values/value.ts";
+import type { NodeCore } from "../../node/core.ts";
+import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
+import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
+import type { CandidateStatus } from "./singleton-group.ts";
+
+/**
+ * How long a leaving holder waits for all nodes to learn that it has state to hand over. Without `strict`, the name's release follows
+ * in the same log. That wait is short, because a peer that hangs may delay the successor's claim as well, while calls wait.
+ */
+const ANNOUNCE = { strict: { minMs: 2_000, roundTrips: 2 }, plain: { minMs: 500, roundTrips: 4 } } as const;
+/** How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. */
+const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
+/** How long a new holder waits for the handover. It stops waiting if the sender exits. */
+const FETCH_STATE_MS = 5_000;
+/** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
+const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
+
+/** A candidate's access to the singleton's group. */
+interface CandidateGroup {
+  readonly strict: boolean;
+  others(): readonly Member<CandidateStatus>[];
+  updateStatus(change: Partial<CandidateStatus>): void;
+}
+
+/** Passes the result of one candidate's `stop` to the next holder, and fetches that of the previous one. */
+export class JobHandover {
+  readonly #node: ClusterNode;
+  readonly #core: NodeCore;
+  readonly #name: string;
+  readonly #group: CandidateGroup;
+  #offer: { readonly state: Value; readonly given: Deferred<void> } | undefined;
+  /** A state that is still on its way to the bus would be lost if this node stopped. */
+  #stateSent: Promise<void> | undefined;
+
+  constructor(node: ClusterNode, core: NodeCore, name: string, group: CandidateGroup) {
+    this.#node = node;
+    this.#core = core;
+    this.#name = name;
+    this.#group = group;
+  }
+
+  get hasState(): boolean {
+    return this.#offer !== undefined;
+  }
+
+  /** Answers the next holder's request for the state. */
+  give(): unknown {
+    const state = this.pop();
+    if (state !== undefined) this.#stateSent = this.#untilSent(state);
+    return state && new Envelope({ state: state.get() });
+  }
+
+  /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
+  async offer(state: Value | undefined): Promise<void> {
+    if (state === undefined) return;
+    this.#offer = { state, given: deferred() };
+    this.#group.updateStatus({ hands: true, stateBytes: state.bytes.length });
+    if (this.#group.others().length === 0) return;
+    const timeoutMs = this.#core.roundTrips.waitMs(ANNOUNCE[this.#group.strict ? "strict" : "plain"]);
+    await this.#core.drainDeadline.wait("handover", timeoutMs, this.#node.settled({ timeoutMs }));
+  }
+
+  async awaitSuccessor(): Promise<void> {
+    const { clock, roundTrips } = this.#core;
+    if (this.#offer !== undefined && this.#group.others().length > 0)
+      await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#offer.given.promise);
+    this.pop();
+    await this.#stateSent;
+  }
+
+  /** Resolves when the bus has the reply with the state, which is queued in this turn. The next holder reports a failure. */
+  async #untilSent(state: Value): Promise<void> {
+    await new Promise<void>((resolve) => this.#core.clock.endOfTurn(resolve));
+    await this.#node.flushed(asInternal({ timeoutMs: fetchTimeoutMs(state.bytes.length) })).catch(() => {});
+  }
+
+  pop(): Value | undefined {
+    const handover = this.#offer;
+    if (handover === undefined) return undefined;
+    this.#offer = undefined;
+    handover.given.resolve();
+    // Otherwise a later holder would ask this node instead of the node that has the state.
+    this.#group.updateStatus({ hands: false });
+    return handover.state;
+  }
+
+  async fetch(): Promise<Value | undefined> {
+    const own = this.pop();
+    if (own !== undefined) return own;
+    // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
+    for (const { meta, node, pid } of this.#group.others()) {
+      // The offer of a candidate that still seems to hold the name may not have arrived yet.
+      const mayOffer = meta.pid !== undefined && !meta.strict && !this.#core.machine.isSuspect(node);
+      if (!meta.hands && !mayOffer) continue;
+      const bytes = Math.min(Math.max(0, Number(meta.stateBytes) || 0), this.#core.message.bytes);
+      try {
+        const given = await this.#node.call<{ readonly state: unknown } | undefined>(pid, "take", {
+          timeoutMs: fetchTimeoutMs(bytes),
+        });
+        if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
+      } catch (error) {
+        if (!meta.hands) continue;
+        this.#core.logger.warn(
+          { singleton: this.#name, error },
+          "The handover state of a singleton did not arrive.",
+        );
+      }
+    }
+    return undefined;
+  }
+}
+
+function fetchTimeoutMs(stateBytes: number): number {
+  return FETCH_STATE_MS + Math.ceil(stateBytes * FETCH_MS_PER_BYTE);
+}

@@ -1,0 +1,66 @@
+import type { MemberList } from "../../groups/member-lists.ts";
+import type { GroupEvent } from "../../groups/types.ts";
+import { invariant } from "../../kernel/errors/errors.ts";
+import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import type { GroupReader } from "../../machine/types.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import type { JobDirectory, JobView } from "../../node/routes/types.ts";
+import type { ScopedName } from "../../node/strict/key.ts";
+import type { EventStreams } from "../../runtime/watches/event-streams.ts";
+import { GROUP_PREFIX, groupOf, isCandidateStatus, MAX_NAME_CHARS } from "./singleton-group.ts";
+
+/** Reads the groups of singletons for the senders on this node, which need not be a candidate itself. */
+export class SingletonDirectory implements JobDirectory {
+  /** How many jobs start or stop on this node. */
+  changing = 0;
+  readonly #reader: GroupReader;
+  readonly #streams: EventStreams<GroupEvent>;
+  /** Every message to a name asks whether that is a singleton's, which must not build a string. */
+  readonly #groups: ReadonlyMap<string, string>;
+  readonly #views = new WeakMap<MemberList, { plain: JobView | undefined; strict: JobView | undefined }>();
+
+  constructor({ core, scopes }: NodeParts) {
+    const reader = core.machine.groups(DEFAULT_SCOPE);
+    const streams = scopes.get(DEFAULT_SCOPE)?.groups.streams;
+    invariant(reader !== undefined && streams !== undefined, "a running node has opened the default scope");
+    this.#reader = reader;
+    this.#streams = streams;
+    this.#groups = reader.indexPrefix(GROUP_PREFIX);
+  }
+
+  get isChangingHere(): boolean {
+    return this.changing > 0;
+  }
+
+  viewOf({ name, scope }: ScopedName, isStrict: boolean): JobView | undefined {
+    if (this.#groups.size === 0 || scope !== DEFAULT_SCOPE) return undefined;
+    const group = name.length > MAX_NAME_CHARS ? groupOf(name) : this.#groups.get(name);
+    if (group === undefined) return undefined;
+    const list = this.#reader.memberList(group);
+    let views = this.#views.get(list);
+    if (views === undefined) {
+      views = { plain: readView(list, false), strict: readView(list, true) };
+      this.#views.set(list, views);
+    }
+    return isStrict ? views.strict : views.plain;
+  }
+
+  watch(name: string, onChange: () => void): () => void {
+    const group = groupOf(name);
+    const watcher = this.#streams.add(group, () => ({ push: onChange, end: onChange }));
+    return () => this.#streams.remove(watcher, group);
+  }
+}
+
+function readView(list: MemberList, strict: boolean): JobView | undefined {
+  let view: { starting: Pid[]; stopping: Pid[]; runsOn: NodeId[]; hasCandidate: boolean } | undefined;
+  for (const { meta, node } of list.all) {
+    if (!isCandidateStatus(meta) || meta.strict !== strict) continue;
+    view ??= { starting: [], stopping: [], runsOn: [], hasCandidate: false };
+    if (meta.runs) view.runsOn.push(node);
+    else if (isPid(meta.pid)) (meta.stops === true ? view.stopping : view.starting).push(meta.pid);
+    view.hasCandidate ||= meta.available ?? meta.failed === undefined;
+  }
+  return view;
+}

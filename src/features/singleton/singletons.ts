@@ -1,0 +1,71 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
+import { checkBoolean } from "../../kernel/validation/options.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
+import { SingletonDirectory } from "./job-directory.ts";
+import { Candidate, type CandidateContext } from "./singleton.ts";
+import { checkSameStrictness } from "./singleton-group.ts";
+import { untilRunning } from "./singleton-ready.ts";
+import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
+
+const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
+/** A deploy may move thousands of jobs. Each kind of change is logged this many times a minute. */
+const LINES_PER_MINUTE = 20;
+
+type AnyCandidate = Pick<Candidate<unknown>, "leave" | "takesCalls">;
+
+/** The entry point for singletons on one node. */
+export class Singletons {
+  readonly #context: CandidateContext;
+  /** The candidates that have not begun to leave, by name, each with its `start`. */
+  readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
+
+  constructor(node: ClusterNode, parts: NodeParts, runsServiceMethod: () => boolean) {
+    const { core, messaging } = parts;
+    const directory = new SingletonDirectory(parts);
+    messaging.senders.useJobs(directory);
+    this.#context = {
+      ...{ node, core, directory, runsServiceMethod },
+      receiver: messaging.receiver,
+      log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
+      untilRunning: (name, strict, options) => {
+        const runsHere = (): boolean => this.#candidatesOf(name).some(({ takesCalls }) => takesCalls);
+        return untilRunning(node, parts, { name, strict, runsHere }, options);
+      },
+    };
+  }
+
+  /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
+  open<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
+    const { core, node } = this.#context;
+    core.checkAcceptsWork();
+    checkText(name, "name");
+    checkFunction(start, "start", "a function that starts it");
+    const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
+    const replace = options?.replace ?? false;
+    checkBoolean("strict", strict);
+    checkBoolean("replace", replace);
+    // This throws if no lease servers are configured. The candidate would otherwise wait forever.
+    if (strict) node.strictNames.whereis(name);
+    checkSameStrictness(node, name, strict);
+    const candidate = new Candidate(this.#context, name, start, strict);
+    if (replace) for (const old of this.#candidatesOf(name)) void old.leave();
+    const candidates = getOrCreate(this.#candidates, name, () => new Map()).set(candidate, start);
+    candidate.leaving.addEventListener("abort", () => {
+      candidates.delete(candidate);
+      if (candidates.size === 0) this.#candidates.delete(name);
+    });
+    return candidate;
+  }
+
+  definitionsOf(name: string): readonly object[] {
+    return [...(this.#candidates.get(name)?.values() ?? [])];
+  }
+
+  #candidatesOf(name: string): readonly AnyCandidate[] {
+    return [...(this.#candidates.get(name)?.keys() ?? [])];
+  }
+}

@@ -1,0 +1,105 @@
+import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
+import { markNotStarted } from "../../runtime/calls/outcome.ts";
+import { type Deferred, deferred, Wait, type WaitOptions, type Waits } from "../../runtime/waiting/waits.ts";
+import type { OutgoingCall, OutgoingSend } from "./types.ts";
+
+/** The memory overhead of one held send. */
+const SEND_BYTES = 192;
+
+export type Held = HeldSend | HeldCall;
+
+export class HeldSend implements Linked<Held> {
+  older: Held | undefined;
+  newer: Held | undefined;
+  list: LinkedList<Held> | undefined;
+  /** Set by `HeldMessages`. */
+  arrival = 0;
+  readonly message: OutgoingSend;
+  readonly bytes: number;
+  readonly sinceMs: number;
+  /** Resolves when the message has been sent or dropped. */
+  done: Deferred<void> | undefined;
+
+  constructor(message: OutgoingSend, nowMs: number) {
+    this.message = message;
+    this.bytes = SEND_BYTES + message.value.bytes.length;
+    this.sinceMs = nowMs;
+  }
+}
+
+export interface HeldCallOwner {
+  timeoutError(wait: WaitOptions): Error;
+  onCallLeft(): void;
+}
+
+/** A call that waits for a holder. It is resolved with the promise of the call to that holder. */
+export class HeldCall extends Wait<unknown> implements Linked<Held> {
+  older: Held | undefined;
+  newer: Held | undefined;
+  list: LinkedList<Held> | undefined;
+  /** Set by `HeldMessages`. */
+  arrival = 0;
+  readonly call: OutgoingCall;
+  readonly #owner: HeldCallOwner;
+
+  constructor(waits: Waits, owner: HeldCallOwner, call: OutgoingCall, timeoutMs: number) {
+    super(waits, { ...call.wait, timeoutMs }, call.value.bytes.length);
+    this.call = call;
+    this.#owner = owner;
+  }
+
+  override expire(): void {
+    this.reject(this.#owner.timeoutError(this.call.wait));
+  }
+
+  override reject(error: unknown): void {
+    super.reject(markNotStarted(error, this.call.wait.signal));
+  }
+
+  protected override onSettled(): void {
+    this.list?.remove(this);
+    this.#owner.onCallLeft();
+  }
+}
+
+/** The messages to one name that wait for its holder, in the order in which the program sent them. */
+export class HeldMessages {
+  /** How many messages have been added. */
+  arrivals = 0;
+  /** Messages that came back from the current route. They are older than all unsent ones. */
+  #returned = new LinkedList<Held>();
+  #unsent = new LinkedList<Held>();
+
+  get first(): Held | undefined {
+    return this.#returned.oldest ?? this.#unsent.oldest;
+  }
+
+  add(held: Held, isReturned: boolean): void {
+    this.arrivals += 1;
+    held.arrival = this.arrivals;
+    (isReturned ? this.#returned : this.#unsent).push(held);
+  }
+
+  /** Called before a new route opens, because what that route returns is older than all that is still here. */
+  mergeReturned(): void {
+    if (this.#returned.size === 0) return;
+    for (const held of this.#unsent) this.#returned.push(held);
+    [this.#returned, this.#unsent] = [this.#unsent, this.#returned];
+  }
+
+  /** Resolves when the sends that are here now have left. Undefined if there are none. */
+  untilSent(): Promise<void> | undefined {
+    for (const list of [this.#unsent, this.#returned])
+      for (let held = list.newest; held !== undefined; held = held.older) {
+        if (held instanceof HeldCall) continue;
+        held.done ??= deferred();
+        return held.done.promise;
+      }
+    return undefined;
+  }
+
+  *[Symbol.iterator](): IterableIterator<Held> {
+    yield* this.#returned;
+    yield* this.#unsent;
+  }
+}

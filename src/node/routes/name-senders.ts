@@ -1,0 +1,130 @@
+import { LinkedList } from "../../kernel/collections/linked-list.ts";
+import { BusClosedError, NoLeasesError } from "../../kernel/errors/errors.ts";
+import { ByteBudget } from "../../kernel/memory/byte-budget.ts";
+import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import { keyOf, type ScopedName } from "../strict/key.ts";
+import type { Leases } from "../strict/leases.ts";
+import { HeldSend } from "./held-messages.ts";
+import { HolderFinder } from "./holder-finder.ts";
+import { NameSender, type SenderContext } from "./name-sender.ts";
+import type { JobDirectory, OutgoingSend, RoutedName } from "./types.ts";
+
+/** Beyond this many senders, the least recently used idle ones are evicted. A send that then comes back is counted as lost. */
+const MAX_SENDERS = 20_000;
+
+/** This node's senders: one for each strict name and singleton that it has recently sent to. */
+export class NameSenders {
+  readonly #context: SenderContext;
+  readonly #leases: Leases | undefined;
+  /** By the key of the strict name. */
+  readonly #strict = new Map<string, NameSender>();
+  /** By name, because singletons are in the default scope. */
+  readonly #plain = new Map<string, NameSender>();
+  readonly #byUse = new LinkedList<NameSender>();
+
+  constructor(
+    parts: Pick<SenderContext, "core" | "deadlines" | "log" | "transport">,
+    leases: Leases | undefined,
+  ) {
+    const budget = new ByteBudget("outboundBytes", parts.core.limits.outboundBytes);
+    this.#context = {
+      ...parts,
+      budget,
+      busy: new Set(),
+      byRoute: new Map(),
+      lastRouteId: 0,
+      jobs: undefined,
+    };
+    this.#leases = leases;
+    exposeGauges(parts.core, (gauges) => {
+      const held = [...this.#context.busy].flatMap((sender) => [...sender.held]);
+      gauges.counts({ heldSendBytes: budget.used });
+      gauges.holds({ heldSendBytes: sumOf(held, (each) => (each instanceof HeldSend ? each.bytes : 0)) });
+      gauges.releases({ routes: this.#context.byRoute.size });
+    });
+  }
+
+  get holdsSends(): boolean {
+    return this.#context.budget.used > 0;
+  }
+
+  useJobs(jobs: JobDirectory): void {
+    this.#context.jobs = jobs;
+  }
+
+  /** True if messages to a name that is not strict need a sender. */
+  isRouted(name: ScopedName): boolean {
+    const { busy, jobs } = this.#context;
+    if (jobs?.viewOf(name, false) !== undefined) return true;
+    // The last candidate has left, but later messages must not overtake the held ones.
+    return busy.size > 0 && name.scope === DEFAULT_SCOPE && this.#plain.get(name.name)?.isIdle === false;
+  }
+
+  /** @throws NoLeasesError */
+  requireLeases(): Leases {
+    if (this.#leases === undefined) throw new NoLeasesError();
+    return this.#leases;
+  }
+
+  of(name: RoutedName): NameSender {
+    const key = tableKeyOf(name);
+    let sender = this.#tableOf(name).get(key);
+    if (sender === undefined) {
+      this.#evict();
+      const finder = name.isStrict
+        ? new HolderFinder(this.#context.core, this.requireLeases(), key)
+        : undefined;
+      sender = new NameSender(this.#context, name, finder);
+      this.#tableOf(name).set(key, sender);
+    }
+    if (this.#byUse.newest !== sender) this.#byUse.push(sender);
+    return sender;
+  }
+
+  /** Takes back a send that a former holder has refused, or counts it as lost. */
+  takeBack(route: number, message: OutgoingSend): void {
+    try {
+      if (this.#context.byRoute.get(route)?.takeBack(message) === true) return;
+    } catch {
+      // `send` has already returned, so a full queue can only be counted.
+    }
+    this.#context.core.counts.messages.undelivered += 1;
+  }
+
+  /** Resolves when the sends that are held now have been sent or dropped. Undefined if there are none. */
+  untilSent(): Promise<unknown> | undefined {
+    if (!this.holdsSends) return undefined;
+    const { busy, jobs } = this.#context;
+    // A job's `start` or `stop` may await `flushed()`, while the messages to singletons wait for that callback.
+    const senders = [...busy].filter(({ job }) => job === undefined || jobs?.isChangingHere !== true);
+    return Promise.all(senders.map(({ held }) => held.untilSent()));
+  }
+
+  close(newError: () => BusClosedError): void {
+    for (const sender of this.#byUse) this.#remove(sender, newError);
+  }
+
+  #evict(): void {
+    // Two for each new sender, so that the table shrinks after a burst.
+    for (let tries = 0; tries < 2 && this.#byUse.size >= MAX_SENDERS; tries += 1) {
+      const oldest = this.#byUse.oldest as NameSender;
+      if (oldest.isIdle) this.#remove(oldest, () => new BusClosedError());
+      else this.#byUse.push(oldest);
+    }
+  }
+
+  #remove(sender: NameSender, newError: () => BusClosedError): void {
+    this.#byUse.remove(sender);
+    this.#tableOf(sender.name).delete(tableKeyOf(sender.name));
+    sender.close(newError);
+  }
+
+  #tableOf({ isStrict }: RoutedName): Map<string, NameSender> {
+    return isStrict ? this.#strict : this.#plain;
+  }
+}
+
+function tableKeyOf({ isStrict, name, scope }: RoutedName): string {
+  return isStrict ? keyOf(scope, name) : name;
+}

@@ -1,0 +1,56 @@
+import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { Value } from "../../kernel/values/value.ts";
+import type { Caller } from "../../runtime/calls/caller.ts";
+import type { CallObserver, PendingCall } from "../../runtime/calls/pending-calls.ts";
+import type { WaitOptions } from "../../runtime/waiting/waits.ts";
+import type { ScopedName } from "../strict/key.ts";
+import type { HolderRoute } from "./route.ts";
+
+/** A name whose messages follow it when it moves: a strict name, or the name of a singleton. */
+export interface RoutedName extends ScopedName {
+  readonly isStrict: boolean;
+}
+
+export interface OutgoingSend {
+  readonly value: Value;
+  readonly from: Pid | undefined;
+  readonly span: string | undefined;
+}
+
+export interface OutgoingCall {
+  readonly value: Value;
+  readonly caller: Caller;
+  readonly wait: WaitOptions;
+  /** The process that the call was last sent to. */
+  callee: Pid | undefined;
+}
+
+/** Sends to a pid, once the name has been resolved. */
+export interface Transport {
+  /** Returns false if the message is known to be undeliverable. @throws LimitExceededError */
+  send(route: HolderRoute, message: OutgoingSend): boolean;
+  /** @throws if the call cannot start */
+  call(route: HolderRoute, call: OutgoingCall, wait: WaitOptions, observer: CallObserver): PendingCall;
+  /** Has the holder's node return the messages that have not begun. Resolves with false if its version cannot do that. */
+  close(route: HolderRoute): Promise<boolean>;
+}
+
+/** What a singleton's candidates have published. A new object replaces it after each change. */
+export interface JobView {
+  /** The processes that hold the name, but take no messages. */
+  readonly starting: readonly Pid[];
+  readonly stopping: readonly Pid[];
+  readonly runsOn: readonly NodeId[];
+  /** True if a candidate will start the job when the name is free. */
+  readonly hasCandidate: boolean;
+}
+
+/** What the core needs to know about singletons, which are built on top of it. */
+export interface JobDirectory {
+  /** True while a job starts or stops on this node. */
+  readonly isChangingHere: boolean;
+  /** Undefined if the name is not a singleton's. */
+  viewOf(name: ScopedName, isStrict: boolean): JobView | undefined;
+  /** Returns a function that ends the watch. */
+  watch(name: string, onChange: () => void): () => void;
+}

@@ -1,0 +1,90 @@
+import { expect, test } from "vitest";
+import type { ClusterNode } from "../../../../src/index.ts";
+import { type Simulation, simulate } from "../../../../src/testing.ts";
+
+type Nodes = [ClusterNode, ClusterNode, ClusterNode];
+const to = { strictName: "x" };
+
+async function run(workload: (sim: Simulation, nodes: Nodes) => Promise<void>, seeds = 5) {
+  await simulate({ seeds, workload: (sim) => workload(sim, [...sim.nodes] as Nodes) });
+}
+
+test("N2: a call does not overtake a send while a strict name is looked up", () =>
+  run(async (_, [a, b]) => {
+    let count = 0;
+    await a.strictNames.register(
+      "x",
+      a.spawn((message) => (message === "add" ? ++count : count)),
+    );
+    b.send(to, "add");
+    const read = b.call(to, "read");
+    expect(b.stats().leases.lookups).toBe(1);
+    expect(await read).toBe(1);
+  }));
+
+test("N2: a process that takes its strict name again and again gets messages in order", () =>
+  run(async (sim, [a, b]) => {
+    const got: number[] = [];
+    const holder = a.spawn((number: number) => void got.push(number));
+    let sent = 0;
+    const timer = setInterval(() => b.send(to, sent++), 1);
+    for (let round = 0; round < 10; round += 1) {
+      const lease = await a.strictNames.register("x", holder, { wait: true });
+      await sim.sleep(80);
+      await lease.release();
+    }
+    clearInterval(timer);
+    await sim.sleep(500);
+    expect(got.length).toBeGreaterThan(sent / 2);
+    expect(got).toEqual([...new Set(got)].sort((one, other) => one - other));
+    expect(got.length + b.stats().messages.undelivered).toBe(sent);
+  }));
+
+test("N3: sends reach the new holder of a strict name, though the former one is busy", () =>
+  run(async (sim, [a, b, c]) => {
+    const got: unknown[] = [];
+    const from = c.spawn();
+    const lease = await a.strictNames.register(
+      "x",
+      a.spawn(() => sim.sleep(60_000)),
+    );
+    for (const message of ["slow", 1]) c.send(to, message, { from });
+    await sim.sleep(100);
+    await lease.release();
+    await b.strictNames.register(
+      "x",
+      b.spawn((message, context) => got.push([message, context.from])),
+    );
+    c.send(to, 2, { from });
+    await c.call(to, 3, { from });
+    expect(got).toEqual([1, 2, 3].map((message) => [message, from.pid]));
+  }));
+
+test.each(["flushed", "drain"] as const)("N3: %s() waits for a send that waits for a lookup", (method) =>
+  run(async (sim, [a, b]) => {
+    const got: unknown[] = [];
+    await a.strictNames.register(
+      "x",
+      a.spawn((message) => got.push(message)),
+    );
+    for (const server of sim.leases.servers) sim.leases.cut(server, b.id);
+    b.send(to, 1);
+    setTimeout(() => sim.heal(), 300);
+    await b[method]();
+    await b.stop();
+    await sim.sleep(100);
+    expect(got).toEqual([1]);
+  }),
+);
+
+test("N4: calls that a draining node never began have the outcome none", () =>
+  run(async (sim, [a, b]) => {
+    const { pid } = a.spawn(() => "answered");
+    const calls: Promise<unknown>[] = [];
+    const timer = setInterval(() => calls.push(b.call(pid, 1).catch(({ outcome }) => outcome)), 2);
+    await sim.sleep(50);
+    await a.drain();
+    await sim.sleep(50);
+    clearInterval(timer);
+    expect(new Set(await Promise.all(calls))).toEqual(new Set(["answered", "none"]));
+  }));

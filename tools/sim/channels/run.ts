@@ -112,7 +112,10 @@ class ChannelSimulationRun {
         node: operation.node,
         atMs: cluster.nowMs + operation.afterMs,
       });
-      cluster.clock.after(operation.afterMs, () => this.#reconnectClient(client));
+      cluster.clock.after(operation.afterMs, () => {
+        // All clients return when the cluster has settled. A later rejoin would undo the disconnect of the leak check.
+        if (cluster.nowMs <= this.#clusterSettledAtMs) this.#reconnectClient(client);
+      });
     }
   }
 

@@ -229,7 +229,12 @@ export class OperationRunner {
       return;
     }
     if (kind === "update") {
-      promises.trackPromise(simulatedNode, what, ...this.#metadataUpdateChecker.updateMetadata(names, name));
+      const [updated, handlers] = this.#metadataUpdateChecker.updateMetadata(names, name);
+      promises.trackPromise(simulatedNode, what, updated, handlers);
+      updated.then(
+        () => this.#testApps.conflictResolverChecker.recordWrite(name),
+        () => undefined,
+      );
       return;
     }
     const pid = this.#testApps.appAtNodeIndex(operation.owner)?.processes[operation.process]?.pid;

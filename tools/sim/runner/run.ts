@@ -9,6 +9,7 @@ import { SimulatedCluster } from "../state-machine/cluster.ts";
 import { FaultInjector } from "../state-machine/faults.ts";
 import { OperationRunner } from "../state-machine/operations.ts";
 import { describeFault, type TraceLine } from "../state-machine/trace-lines.ts";
+import { SnapshotTransfers } from "./snapshot-transfers.ts";
 
 /** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
 export const SETTLING_TIME_AFTER_FAULTS_MS = 25_000;
@@ -80,12 +81,14 @@ function withStackTraceLimit<T>(lines: number, run: () => T): T {
 }
 
 function simulateStateMachines(plan: TestPlan, options: SimulationOptions): SimulationResult {
+  const snapshots = new SnapshotTransfers();
   const invariants = [
     ...(options.invariants ?? CLUSTER_INVARIANTS),
     (each: SimulatedCluster) => new CoverageRecorder(each),
+    () => snapshots,
   ];
   const world = new SimulatedCluster(plan, { invariants, tracer: options.tracer });
-  const violation = runAndCatchViolation(world);
+  const violation = runAndCatchViolation(world, snapshots);
   return {
     seed: plan.seed,
     eventCount: world.eventCount,
@@ -98,7 +101,7 @@ function simulateStateMachines(plan: TestPlan, options: SimulationOptions): Simu
 }
 
 /** Executes the plan's operations and faults, then runs on until quiescence. */
-function executeTestPlan(world: SimulatedCluster): void {
+function executeTestPlan(world: SimulatedCluster, snapshots: SnapshotTransfers): void {
   const { clock, plan } = world;
   const operations = new OperationRunner(world);
   const faults = new FaultInjector(world);
@@ -114,13 +117,16 @@ function executeTestPlan(world: SimulatedCluster): void {
     });
   clock.runUntil(plan.restAtMs);
   faults.endAllFaults();
-  clock.runUntil(plan.restAtMs + SETTLING_TIME_AFTER_FAULTS_MS);
+  snapshots.runUntilQuiet(world, plan.restAtMs + SETTLING_TIME_AFTER_FAULTS_MS);
   world.checkAtEndOfRun();
 }
 
-function runAndCatchViolation(world: SimulatedCluster): InvariantViolationInfo | undefined {
+function runAndCatchViolation(
+  world: SimulatedCluster,
+  snapshots: SnapshotTransfers,
+): InvariantViolationInfo | undefined {
   try {
-    executeTestPlan(world);
+    executeTestPlan(world, snapshots);
     return undefined;
   } catch (error) {
     if (error instanceof InvariantViolation) {

@@ -40,6 +40,7 @@ export class ConflictResolverChecker {
     string,
     { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: NodeInstance }
   >();
+  readonly #lastWriteAtMsByName = new Map<string, number>();
 
   constructor(record: SimulationRecorder, isRunning: (pid: Pid) => boolean) {
     this.#runRecorder = record;
@@ -50,6 +51,11 @@ export class ConflictResolverChecker {
   /** True if this process was a contender in a clash that was passed to a resolver. */
   wasInNameConflict(pid: Pid): boolean {
     return this.#conflictingPids.has(pid);
+  }
+
+  /** Called when a write has succeeded. One that waited for a split to heal may replace the metadata of a verdict. */
+  recordWrite(name: string): void {
+    this.#lastWriteAtMsByName.set(name, this.#runRecorder.cluster.nowMs);
   }
 
   /** True if the last verdict on this name chose this process and this metadata. */
@@ -88,6 +94,7 @@ export class ConflictResolverChecker {
       resolve: isPerName ? this.createResolver(() => member, resolverId) : undefined,
       // From now on only this resolver is valid, unless another request for the name was made in the meantime.
       onGranted: () => {
+        this.recordWrite(name);
         if (isPerName && this.#allowedResolverIdsByRegistration.get(key) === allowedResolvers)
           this.#allowedResolverIdsByRegistration.set(key, new Set([resolverId]));
       },
@@ -171,6 +178,7 @@ export class ConflictResolverChecker {
         // The resolver's node stopped, possibly before it published the verdict.
         by.state !== "running" ||
         isWritten ||
+        (this.#lastWriteAtMsByName.get(name) ?? 0) >= atMs ||
         this.#runRecorder.wasAffectedByFault(atMs - 500, Number.POSITIVE_INFINITY)
       )
         continue;

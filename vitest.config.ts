@@ -40,7 +40,7 @@ const MOSTLY_WAITING = [
 const CPU_HEAVY = [
   "real/examples/talk-page",
   "real/docs/printed-programs",
-  "sim/fresh",
+  "sim/seeds",
   "real/tools/sim",
   "real/tools/bench",
   "real/package/package",
@@ -106,7 +106,7 @@ const MUTANT_BUNDLES = /\/rollcall-mutants-[^/]+\/[^/]+\.mjs$/;
 /** Node.js loads these files itself, which saves their transformation and the module runner's indirect calls. */
 const server = { deps: { external: [BUILT_FILES, MUTANT_BUNDLES] } };
 
-const setupFiles = ["test/support/memory/leak-hooks.ts"];
+const setupFiles = ["test/support/memory/leak-hooks.ts", "test/support/property-seed.ts"];
 
 /** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
 const TIMEOUTS = { testTimeout: plan.timeoutMs ?? 600_000, hookTimeout: plan.timeoutMs ?? 600_000 };

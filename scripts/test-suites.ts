@@ -8,7 +8,7 @@ export type Suite = "quick" | "rest" | "all";
 const QUICK = [
   "style/",
   "unit/",
-  "sim/fresh.",
+  "sim/seeds.",
   "real/addons/channels/client.",
   "real/addons/http/internals.",
   "real/addons/http/limits.",
@@ -30,6 +30,7 @@ const QUICK = [
   "real/drivers/redis/objects-contract.",
   "real/erlang/",
   "real/features/objects/objects-store-file.",
+  "real/features/pubsub/subscriptions-model.",
   "real/features/pubsub/topics-and-presence.",
   "real/features/singleton/singleton.",
   "real/guarantees/groups.",

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import type { ClusterNode, Notice, Pid, Process } from "../../../src/index.ts";
-import { type Operations, Sequence } from "./sequence.ts";
+import type { Simulation } from "../../../src/testing.ts";
+import { type Environment, type Operations, Sequence } from "./sequence.ts";
 
 export interface Model {
   readonly operations: Operations;
@@ -36,33 +37,25 @@ export const failureDetection = {
 };
 const ROUNDS = 30;
 
-/** Runs a model's operations between and during faults. It knows which processes are alive, and which nodes reach each other. */
-export class Cluster extends Sequence {
+/** The nodes and processes that a model operates on, simulated or real. */
+export abstract class BaseCluster<E extends Environment = Environment> extends Sequence<E> {
   readonly processes: ModelProcess[] = [];
-  /** True while messages may be lost, although no node is down. */
-  isLossy = false;
-  #isolated: ClusterNode | undefined;
-  #focus: ClusterNode | undefined;
+  protected focus: ClusterNode | undefined;
 
-  sees(observer: ClusterNode, node: ClusterNode): boolean {
-    const { nodes } = this.sim;
-    const isSameSide = (observer === this.#isolated) === (node === this.#isolated);
-    return isSameSide && nodes.includes(observer) && nodes.includes(node);
-  }
+  abstract sees(observer: ClusterNode, node: ClusterNode): boolean;
 
-  seesAlive(observer: ClusterNode, process: ModelProcess): boolean {
-    return process.exitKind === undefined && this.sees(observer, process.node);
-  }
+  /** Resolves when the messages sent so far have arrived. */
+  abstract delivered(): Promise<void>;
 
   /** Prefers one node in each round, which is also the one that a fault hits. */
   pickNode(): ClusterNode {
     const { nodes } = this.sim;
-    return nodes.find((node) => node === this.#focus && this.chance(0.5)) ?? this.sim.pick(nodes);
+    return nodes.find((node) => node === this.focus && this.chance(0.5)) ?? this.sim.pick(nodes);
   }
 
   /** Returns one of the node's two live processes, which it spawns as needed. */
   pickProcess(node = this.pickNode()): ModelProcess {
-    const known = this.#aliveOn(node)[this.sim.pick([0, 0, 1])];
+    const known = this.aliveOn(node)[this.sim.pick([0, 0, 1])];
     if (known !== undefined) return known;
     const received: unknown[] = [];
     const notices: Notice[] = [];
@@ -80,6 +73,27 @@ export class Cluster extends Sequence {
     process.handle.exit({ kind: process.exitKind });
   }
 
+  protected aliveOn(node: ClusterNode): ModelProcess[] {
+    return this.processes.filter((each) => each.node === node && each.exitKind === undefined);
+  }
+}
+
+/** Runs a model's operations between and during faults. It knows which nodes reach each other. */
+export class Cluster extends BaseCluster<Simulation> {
+  /** True while messages may be lost, although no node is down. */
+  isLossy = false;
+  #isolated: ClusterNode | undefined;
+
+  sees(observer: ClusterNode, node: ClusterNode): boolean {
+    const { nodes } = this.sim;
+    const isSameSide = (observer === this.#isolated) === (node === this.#isolated);
+    return isSameSide && nodes.includes(observer) && nodes.includes(node);
+  }
+
+  seesAlive(observer: ClusterNode, process: ModelProcess): boolean {
+    return process.exitKind === undefined && this.sees(observer, process.node);
+  }
+
   delivered(): Promise<void> {
     return this.sim.sleep(DELIVERY_MS);
   }
@@ -89,7 +103,7 @@ export class Cluster extends Sequence {
     await this.delivered();
     for (let round = 0; round < ROUNDS; round += 1) {
       const node = this.sim.pick(this.sim.nodes);
-      this.#focus = node;
+      this.focus = node;
       await this.runOneOf([
         [12, () => this.#operate(model)],
         [5, () => this.#loseMessages(model, node)],
@@ -151,16 +165,12 @@ export class Cluster extends Sequence {
     await sim.sleep(2 * failureDetection.heartbeatMs);
     this.log("drop messages from", node.name);
     for (const other of sim.nodes) if (other !== node) sim.deafen(node, other);
-    for (const process of this.#aliveOn(node)) this.exit(process);
+    for (const process of this.aliveOn(node)) this.exit(process);
     model.onChange?.();
     await sim.sleep(15);
     this.log("heal");
     sim.heal();
     await sim.sleep(model.repairMs ?? REPAIR_MS);
-  }
-
-  #aliveOn(node: ClusterNode): ModelProcess[] {
-    return this.processes.filter((each) => each.node === node && each.exitKind === undefined);
   }
 
   async #split(model: Model, node: ClusterNode): Promise<void> {

@@ -4,14 +4,17 @@ import { type SimulateOptions, type Simulation, simulate } from "../../../src/te
 /** Each operation calls the public API, and makes the same change to the model. One that does not apply now does nothing. */
 export type Operations = readonly (readonly [weight: number, run: () => unknown])[];
 
+/** What a sequence needs from a simulation. A test on real servers has its own. */
+export type Environment = Pick<Simulation, "nodes" | "nowMs" | "pick" | "random">;
+
 /** Chooses the operations of one seed, and records them for the failure message. */
-export class Sequence {
-  readonly sim: Simulation;
+export class Sequence<E extends Environment = Simulation> {
+  readonly sim: E;
   readonly lines: string[] = [];
   #controller = new AbortController();
   #lastId = 0;
 
-  constructor(sim: Simulation) {
+  constructor(sim: E) {
     this.sim = sim;
   }
 

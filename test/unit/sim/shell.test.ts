@@ -21,7 +21,7 @@ import type { TraceLine } from "../../../tools/sim/state-machine/trace-lines.ts"
 import { repeated } from "../marathon.ts";
 
 const regressions = fileURLToPath(new URL("../../sim/regressions/", import.meta.url));
-/** A few seeds are enough, because `test/sim/fresh.test.ts` tries new seeds whenever the source changes. */
+/** A few seeds are enough, because `test/sim/seeds.test.ts` tries others. */
 const SEEDS = repeated(6);
 
 afterEach(() => {

@@ -10,32 +10,30 @@ interface TierConfig {
   /** What is simulated, for test titles. */
   readonly subject: string;
   readonly folder: string;
-  readonly freshSeeds: number;
+  readonly seeds: number;
 }
 
-/** For each simulator tier: the folder of its regression plans, and the number of fresh seeds to run. */
+/** For each simulator tier: the folder of its regression plans, and the number of seeds to run. */
 const TIER_CONFIGS: readonly TierConfig[] = [
-  { name: "machine", subject: "the cluster protocol", folder: "./regressions/", freshSeeds: 35 },
-  { name: "leases", subject: "leases", folder: "./regressions/leases/", freshSeeds: 20 },
-  { name: "shell", subject: "complete nodes", folder: "./regressions/shell/", freshSeeds: 4 },
+  { name: "machine", subject: "the cluster protocol", folder: "./regressions/", seeds: 35 },
+  { name: "leases", subject: "leases", folder: "./regressions/leases/", seeds: 20 },
+  { name: "shell", subject: "complete nodes", folder: "./regressions/shell/", seeds: 4 },
   {
     name: "network",
     subject: "nodes on several bus servers",
     folder: "./regressions/network/",
-    freshSeeds: 3,
+    seeds: 3,
   },
-  { name: "topics", subject: "topics and presences", folder: "./regressions/topics/", freshSeeds: 2 },
-  { name: "objects", subject: "durable objects", folder: "./regressions/objects/", freshSeeds: 8 },
-  { name: "channels", subject: "channels to browsers", folder: "./regressions/channels/", freshSeeds: 5 },
-  { name: "services", subject: "service calls", folder: "./regressions/services/", freshSeeds: 6 },
+  { name: "topics", subject: "topics and presences", folder: "./regressions/topics/", seeds: 2 },
+  { name: "objects", subject: "durable objects", folder: "./regressions/objects/", seeds: 8 },
+  { name: "channels", subject: "channels to browsers", folder: "./regressions/channels/", seeds: 5 },
+  { name: "services", subject: "service calls", folder: "./regressions/services/", seeds: 6 },
 ];
 
-/** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
-const SOURCE_HASH = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
-
-async function runFreshSeeds<P extends BaseTestPlan>(tier: Simulator<P>, seeds: number): Promise<void> {
+/** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */
+async function runSeeds<P extends BaseTestPlan>(tier: Simulator<P>, seeds: number): Promise<void> {
   for (let seed = 0; seed < seeds; seed += 1) {
-    const plan = tier.generatePlan(`fresh-${SOURCE_HASH}-${seed}`);
+    const plan = tier.generatePlan(`fixed-${seed}`);
     if ((await tier.runPlan(plan)).violation === undefined) continue;
     const report = await buildFailureReport(plan, tier);
     expect.fail(report === undefined ? `${plan.seed} fails only once` : formatFailureReport(report));
@@ -49,9 +47,9 @@ async function replayPlan<P extends BaseTestPlan>(
   expect((await runPlan(parsePlan(text))).violation).toBeUndefined();
 }
 
-describe.each(TIER_CONFIGS)("simulation of $subject", ({ name, folder, freshSeeds }) => {
-  test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
-    await callWithNamedSimulator(name, (tier) => runFreshSeeds(tier, freshSeeds));
+describe.each(TIER_CONFIGS)("simulation of $subject", ({ name, folder, seeds }) => {
+  test("the simulation violates no invariant on fixed seeds", async () => {
+    await callWithNamedSimulator(name, (tier) => runSeeds(tier, seeds));
   });
 
   const regressions = new URL(folder, import.meta.url);

@@ -1,27 +1,40 @@
-import { describe } from "vitest";
+import { describe, vi } from "vitest";
 import { perTest } from "../support/per-test.ts";
+import { LONG_TTL_MS, SHORT_TTL_MS } from "../support/strict/ttl.ts";
+import { describeExpiry } from "./lease/expiry.ts";
 import { type LeaseHarness, makeFixture } from "./lease/fixture.ts";
-import { describeGuard } from "./lease/guard.ts";
+import { describeDataLoss, describeSilence } from "./lease/guard.ts";
 import { describeQueues } from "./lease/queues.ts";
 import { describeConnections, describeFirstUse, describeSessions } from "./lease/sessions.ts";
 import { describeTokens, describeVotes } from "./lease/votes.ts";
 
 export type { LeaseHarness } from "./lease/fixture.ts";
 
+/** Enough for all tests that wait for an expiry to do so at once. */
+const MAX_CONCURRENT_TESTS = 16;
+
 /**
  * Defines the contract tests that every lease store must pass. Lease servers are independent, so the tests use only
  * one.
  */
-export function describeLeases(name: string, makeHarness: () => Promise<LeaseHarness>): void {
-  describe(name, () => {
-    const get = perTest(async () => makeFixture(await makeHarness()));
+export function describeLeases(name: string, makeHarness: (ttlMs: number) => Promise<LeaseHarness>): void {
+  vi.setConfig({ maxConcurrency: MAX_CONCURRENT_TESTS });
+  const fixtureWith = (ttlMs: number) => perTest(async () => makeFixture(await makeHarness(ttlMs)));
 
+  describe(name, () => {
+    const get = fixtureWith(LONG_TTL_MS);
     describeFirstUse(get);
     describeSessions(get);
     describeVotes(get);
     describeTokens(get);
     describeConnections(get);
     describeQueues(get);
-    describeGuard(get);
+  });
+
+  describe(`${name}, as time passes`, () => {
+    const get = fixtureWith(SHORT_TTL_MS);
+    describeExpiry(get);
+    describeSilence(get);
+    describeDataLoss(get);
   });
 }

@@ -1,6 +1,7 @@
 import { appendFileSync } from "node:fs";
 import { natsBus, startNode } from "../../src/index.ts";
 import { jetstreamLeases } from "../../src/jetstream.ts";
+import { SHORT_TTL_MS } from "./strict/ttl.ts";
 
 // A node process that competes to run a singleton. The running instance logs to a file that all processes share.
 const [name = "", servers = "", file = "", kind = "", fault = ""] = process.argv.slice(2);
@@ -12,7 +13,7 @@ const node = await startNode({
   cluster: "singleton",
   name,
   bus: natsBus({ servers }),
-  leases: strict ? jetstreamLeases({ servers, ttlMs: 2_000 }) : undefined,
+  leases: strict ? jetstreamLeases({ servers, ttlMs: SHORT_TTL_MS }) : undefined,
 });
 process.once("SIGTERM", () => void node.drain());
 node.singleton<number>(

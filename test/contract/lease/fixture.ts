@@ -4,7 +4,7 @@ import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { LeasePeer } from "../../support/strict/lease-peer.ts";
 import { SessionClient } from "./session-client.ts";
 
-/** What the lease contract tests need from a store: unused servers that have been running for longer than `ttlMs`. */
+/** What the lease contract tests need from a store: unused servers. */
 export interface LeaseHarness extends AsyncDisposable {
   readonly store: LeaseStore;
   /** A store for the same servers, with different settings. */
@@ -69,7 +69,7 @@ export async function makeFixture(harness: LeaseHarness): Promise<LeaseContractF
       return member;
     },
     async pass(ms, keeping = []) {
-      const step = ttlMs / 4;
+      const step = ttlMs / 16;
       for (let left = ms; left > 0; left -= step) {
         await harness.pass(Math.min(step, left));
         await Promise.all([status(), ...keeping.map((member) => member.renew())]);

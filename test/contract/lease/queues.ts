@@ -41,15 +41,6 @@ export function describeQueues(get: Get): void {
     expect(await b.release("x")).toBe(c.id);
   });
 
-  test("a lease is reserved for the first waiter when the holder's session expires", async () => {
-    const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
-    await a.take("x");
-    await b.acquire("x", waiting());
-    await get().pass(1.1 * get().ttlMs, [b, c]);
-    expect(await c.acquire("x")).toMatchObject({ kind: "reserved" });
-    expect(await b.acquire("x", waiting())).toMatchObject({ kind: "granted" });
-  });
-
   test("a waiting client is skipped if it does not take its reserved lease in time", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");

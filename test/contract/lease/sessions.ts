@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type LeaseReply, makeSessionId } from "../../../src/lease/requests.ts";
+import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { eventually } from "../../support/eventually.ts";
 import { LeasePeer } from "../../support/strict/lease-peer.ts";
 import { type Get, SERVER } from "./fixture.ts";
@@ -13,20 +13,6 @@ export function describeFirstUse(get: Get): void {
     const member = new SessionClient(peer, SERVER);
     expect(await member.open()).toMatchObject({ kind: "guarded" });
     expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
-  });
-
-  test("a newly initialized lease server immediately issues fencing tokens above the given minimum", async () => {
-    if (get().harness.dataLoss === undefined) return;
-    const peer = await get().peer("a");
-    const first = await get().status();
-    if (first.kind !== "guarded") throw new Error("it should keep out");
-    expect(first.upMs).toBeGreaterThan(get().ttlMs);
-    const recover = { kind: "recover", guard: first.guard, floor: 5_000, first: true } as const;
-    expect(await peer.ask(SERVER, recover)).toEqual({ kind: "ready", maxToken: 5_000 });
-    // A second client that initializes the server at the same time changes nothing.
-    expect(await peer.ask(SERVER, { ...recover, floor: 9_000 })).toEqual({ kind: "ready", maxToken: 5_000 });
-    const member = await get().member("b");
-    expect(await member.take("x")).toBe(5_001);
   });
 
   test("an empty lease server ignores an initialization request that carries the wrong id", async () => {
@@ -52,52 +38,6 @@ export function describeFirstUse(get: Get): void {
 }
 
 export function describeSessions(get: Get): void {
-  // These tests wait for time to pass, so they run concurrently.
-  test.concurrent("a lease session lives while it is renewed, and expires one TTL after the last renewal", async () => {
-    const { ttlMs } = get();
-    const a = await get().member("a");
-    await a.take("x");
-    await get().pass(2 * ttlMs, [a]);
-    const b = await get().member("b");
-    expect(await b.acquire("x")).toMatchObject({ kind: "held" });
-    await get().pass(1.1 * ttlMs, [b]);
-    expect(await a.renew()).toEqual({ kind: "noSession" });
-    expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
-  });
-
-  test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
-    const { harness, ttlMs } = get();
-    if (harness.store.servers.length === 1) return;
-    const [a, b] = [await get().member("a"), await get().member("b")];
-    // Restart both TTLs here, however long the second client took to connect.
-    await Promise.all([a.renew(), b.renew()]);
-    await get().pass(0.6 * ttlMs);
-    await a.take("x");
-    expect(await b.confirm("y", 200, "attach")).toBe("stored");
-    await get().pass(0.6 * ttlMs);
-    expect(await a.read("x")).toMatchObject({ kind: "vote" });
-    expect(await a.read("y")).toMatchObject({ kind: "vote" });
-  });
-
-  test.concurrent("a lease server's renewal replies carry a server timestamp that advances with time", async () => {
-    const a = await get().member("a");
-    const first = await a.renew();
-    await get().pass(get().ttlMs / 2);
-    const second = await a.renew();
-    if (first.kind !== "kept" || second.kind !== "kept") throw new Error("it should be kept");
-    expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
-  });
-
-  test.concurrent("a node does not regain its expired leases by opening a new session", async () => {
-    const a = await get().member("a");
-    await a.take("x");
-    await get().pass(1.1 * get().ttlMs);
-    const again = new SessionClient(a.peer, SERVER, makeSessionId("a", 2));
-    await again.open();
-    expect(await again.read("x")).toEqual({ kind: "none" });
-    expect(await again.confirm("x", 500)).toBe("lost");
-  });
-
   test('a lease server answers every request of an unknown session with a "no session" error', async () => {
     const peer = await get().peer("a");
     await get().member("b");

@@ -77,20 +77,6 @@ export function describeTokens(get: Get): void {
     expect(await a.read("x")).toMatchObject({ vote: { token: 1_795_220_000_123_456 } });
   });
 
-  test("a name's fencing token increases with every grant, however the previous lease ended", async () => {
-    const [a, b] = [await get().member("a"), await get().member("b")];
-    const tokens = [await a.take("x"), await a.take("x")];
-    await a.release("x");
-    tokens.push(await b.take("x"));
-    await b.release("x");
-    tokens.push(await a.take("x", { claim: 2 }));
-    await a.ask("close", {});
-    tokens.push(await b.take("x", { claim: 2 }));
-    await get().pass(1.1 * get().ttlMs);
-    tokens.push(await (await get().member("c")).take("x"));
-    expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
-  });
-
   test("after a holder raises its lease's fencing token, the next holder gets a higher one", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });

@@ -3,13 +3,14 @@ import { promisify } from "node:util";
 import { connect } from "nats";
 import { expect, test } from "vitest";
 import { NatsServer } from "../../support/servers/nats-server.ts";
+import { LONG_TTL_MS } from "../../support/strict/ttl.ts";
 
 const run = promisify(execFile);
 
 test("the CLI gets leases from a single JetStream server without a configured replica count", async () => {
   await using nats = await NatsServer.start({ jetstream: true });
   const { HOME = "", PATH = "" } = process.env;
-  const leases = { ROLLCALL_LEASE_TTL_MS: "3000", ROLLCALL_LEASE_MAX_BYTES: "1000000" };
+  const leases = { ROLLCALL_LEASE_TTL_MS: String(LONG_TTL_MS), ROLLCALL_LEASE_MAX_BYTES: "1000000" };
   const env = { HOME, PATH, NATS_URL: nats.url, ...leases };
   const rollcall = (...words: string[]) =>
     run(process.execPath, ["dist/cli/main.js", ...words], { env, timeout: 60_000 });

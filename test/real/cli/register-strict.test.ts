@@ -2,14 +2,13 @@ import { expect, test } from "vitest";
 import { isAlive, type JournalLine } from "../../support/cli/journal.ts";
 import { RunnerFixture } from "../../support/cli/runner-fixture.ts";
 import { eventually } from "../../support/eventually.ts";
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 
-/** Long enough for a busy machine, since a renewal must be answered within a sixth of the TTL. */
-const TTL_MS = 3_000;
 const NAMES = ["one", "two", "three"] as const;
 const STRICT = { flags: ["--strict"] };
 
-test("of three CLI instances competing for a lease, only one runs the job at a time", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("of three CLI instances competing for a lease, only one runs the job at a time", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, STRICT);
   let holder = await journal.started(1);
@@ -26,8 +25,8 @@ test("of three CLI instances competing for a lease, only one runs the job at a t
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("if the CLI instance that holds a lease is paused, its job is killed before another instance starts the job", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("if the CLI instance that holds a lease is paused, its job is killed before another instance starts the job", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
@@ -45,8 +44,8 @@ test("if the CLI instance that holds a lease is paused, its job is killed before
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("the CLI's job runner, given --again, restarts its job after regaining a lost lease", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("the CLI's job runner, given --again, restarts its job after regaining a lost lease", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });
   const first = await journal.started(1);
@@ -63,8 +62,8 @@ test("the CLI's job runner, given --again, restarts its job after regaining a lo
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("killing the watchdog process that supervises a CLI job stops the job, and another instance gets the lease", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("killing the watchdog process that supervises a CLI job stops the job, and another instance gets the lease", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES.slice(0, 2)) fixture.run(name, { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
@@ -76,8 +75,8 @@ test("killing the watchdog process that supervises a CLI job stops the job, and 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("the CLI kills its job when it loses the lease, even if its watchdog process is frozen", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("the CLI kills its job when it loses the lease, even if its watchdog process is frozen", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
@@ -88,8 +87,8 @@ test("the CLI kills its job when it loses the lease, even if its watchdog proces
   expect(isAlive(first.ppid)).toBe(false);
 });
 
-test("the CLI stops its job before the lease expires when most lease servers are unreachable", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("the CLI stops its job before the lease expires when most lease servers are unreachable", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", STRICT);
   await journal.started(1);
@@ -99,8 +98,8 @@ test("the CLI stops its job before the lease expires when most lease servers are
   expect(kinds).toStrictEqual(["start", "asked", "end"]);
 });
 
-test("the CLI's job runner, given --no-wait, exits with 5 if another process holds the lease", async () => {
-  await using fixture = await RunnerFixture.start(TTL_MS);
+test.concurrent("the CLI's job runner, given --no-wait, exits with 5 if another process holds the lease", async () => {
+  await using fixture = await RunnerFixture.start(SHORT_TTL_MS);
   const { journal } = fixture;
   fixture.run("one", STRICT);
   await journal.started(1);

@@ -1,11 +1,10 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
 import { StrictCluster } from "../../support/strict/strict-cluster.ts";
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 import type { Holding } from "../../support/worker/strict-commands.ts";
 import type { Worker } from "../../support/worker/worker-client.ts";
 
-/** A waiter that is killed as its turn comes may block the name for this long. */
-const TTL_MS = 5_000;
 const HOLD_MS = 20;
 const WAIT_MS = 60_000;
 
@@ -13,7 +12,7 @@ const WAIT_MS = 60_000;
 let strict: StrictCluster<4>;
 
 beforeAll(async () => {
-  strict = await StrictCluster.start(4, TTL_MS);
+  strict = await StrictCluster.start(4, SHORT_TTL_MS);
 });
 afterAll(() => strict[Symbol.asyncDispose]());
 

@@ -6,9 +6,9 @@ import { eventually } from "../../support/eventually.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
 import { FencedResource } from "../../support/strict/fenced-resource.ts";
 import { StrictCluster } from "../../support/strict/strict-cluster.ts";
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 import type { Written } from "../../support/worker/strict-commands.ts";
 
-const TTL_MS = 3_000;
 /** A timeout for calls that are expected to succeed. */
 const LONG_MS = 40_000;
 
@@ -19,7 +19,7 @@ describe.concurrent("a stalled holder of a lease-backed name", () => {
     "a stalled process learns that it lost its lease before handling messages, with %i lease server(s) (guarantees C1, C2)",
     async (servers) => {
       const resource = own(await FencedResource.start());
-      const strict = own(await StrictCluster.start(2, TTL_MS, {}, servers));
+      const strict = own(await StrictCluster.start(2, SHORT_TTL_MS, {}, servers));
       const [holder, heir] = strict.cluster.workers;
       const directory = await mkdtemp(join(tmpdir(), "rollcall-stall-"));
       own({ [Symbol.asyncDispose]: () => rm(directory, { recursive: true }) });
@@ -58,7 +58,7 @@ describe.concurrent("a stalled holder of a lease-backed name", () => {
 
 // `test/unit/lease/quorum/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
 test.concurrent("a killed process's lease goes to another node, with a higher fencing token (guarantees C1, C2)", async () => {
-  const strict = own(await StrictCluster.start(2, TTL_MS));
+  const strict = own(await StrictCluster.start(2, SHORT_TTL_MS));
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);
   const waiting = heir.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });

@@ -1,7 +1,8 @@
-import { afterAll, beforeAll } from "vitest";
+import { afterAll } from "vitest";
 import { withLeases } from "../../../src/api/embedded-leases.ts";
 import { type EmbeddedBus, embeddedBus } from "../../../src/bus/embedded/bus.ts";
 import type { LeaseStore } from "../../../src/lease/port.ts";
+import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
 import { RealClock } from "../../support/clocks/real-clock.ts";
 import { pause } from "../../support/eventually.ts";
@@ -9,29 +10,29 @@ import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 
-/** The same TTL as in the JetStream tests: short, but long enough for a busy machine. */
-const SETTINGS = { ttlMs: 2_000, clockRateBound: 0, serverStepMs: 0 };
-
-let bus: EmbeddedBus;
-let host: BusPeer;
-
-beforeAll(async () => {
-  const served = withLeases(embeddedBus({ port: await freePort() }), "host", new RealClock(), SETTINGS);
-  bus = served.bus;
-  host = await BusPeer.connect(bus, "host");
-  // A new host grants nothing for one TTL, because leases from a previous host could still be valid.
-  await pause(SETTINGS.ttlMs);
+/** One host for each TTL. */
+const hosts = new Map<number, Promise<{ bus: EmbeddedBus; peer: BusPeer }>>();
+afterAll(async () => {
+  for (const host of hosts.values()) await (await host).peer.connection.close();
 });
-afterAll(() => host.connection.close());
+
+async function startHost(settings: LeaseSettings) {
+  const { bus } = withLeases(embeddedBus({ port: await freePort() }), "host", new RealClock(), settings);
+  return { bus, peer: await BusPeer.connect(bus, "host") };
+}
 
 let clusters = 0;
 
 /** Creates a fresh cluster. All connections go through one proxy. */
-async function harness(): Promise<LeaseHarness> {
+async function harness(ttlMs: number): Promise<LeaseHarness> {
+  const hostSettings = { ttlMs, clockRateBound: 0, serverStepMs: 0 };
+  const host = hosts.get(ttlMs) ?? startHost(hostSettings);
+  hosts.set(ttlMs, host);
+  const { bus } = await host;
   const proxy = await TcpProxy.start(bus.port);
   clusters += 1;
   const cluster = `contract-${clusters}`;
-  const storeWith = (settings: typeof SETTINGS): LeaseStore => {
+  const storeWith = (settings: LeaseSettings): LeaseStore => {
     const { leases } = withLeases({ ...bus, port: proxy.port }, cluster, new RealClock(), settings);
     // Replies are addressed by client name. Nodes have unique ones, but the peers of concurrent tests do not.
     return {
@@ -40,8 +41,8 @@ async function harness(): Promise<LeaseHarness> {
     };
   };
   return {
-    store: storeWith(SETTINGS),
-    misconfiguredStore: storeWith({ ...SETTINGS, clockRateBound: 0.01 }),
+    store: storeWith(hostSettings),
+    misconfiguredStore: storeWith({ ...hostSettings, clockRateBound: 0.01 }),
     pass: pause,
     cut: () => proxy.cut(),
     heal: () => proxy.heal(),

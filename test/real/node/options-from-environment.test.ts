@@ -13,6 +13,7 @@ import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 
 let server: NatsServer;
 
@@ -127,7 +128,7 @@ test.each(["jetstream", "redis"])("a program and the command line share strict n
     ...(redis === undefined ? { ROLLCALL_LEASES: kind } : { REDIS_URLS: redis.url }),
     NATS_URL: server.url,
     ROLLCALL_LEASE_NAMESPACE: "shared",
-    ROLLCALL_LEASE_TTL_MS: "3000",
+    ROLLCALL_LEASE_TTL_MS: String(SHORT_TTL_MS),
   };
   await using node = await startNode({ ...optionsFromEnvironment(variables), logger: loggerInto([]) });
   expect(node.stats().leases.servers, "no connection before the first use").toBe(0);

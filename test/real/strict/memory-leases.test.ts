@@ -12,8 +12,7 @@ import {
 import { type MemoryLeaseStore, memoryLeases } from "../../../src/testing.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/network/free-port.ts";
-
-const TTL_MS = 1_000;
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 
 describe("in-memory lease servers", () => {
   let store: MemoryLeaseStore;
@@ -21,7 +20,7 @@ describe("in-memory lease servers", () => {
   let b: ClusterNode;
 
   beforeEach(async () => {
-    store = memoryLeases({ ttlMs: TTL_MS });
+    store = memoryLeases({ ttlMs: SHORT_TTL_MS });
     const bus = embeddedBus({ port: await freePort() });
     a = await startNode({ cluster: "memory-leases", name: "a", bus, leases: store });
     b = await startNode({ cluster: "memory-leases", name: "b", bus, leases: store });

@@ -3,6 +3,7 @@ import { eventually } from "../../support/eventually.ts";
 import type { ServerProcess } from "../../support/servers/server-process.ts";
 import { JetstreamCluster } from "../../support/strict/jetstream-cluster.ts";
 import { type LeaseFixture, StrictCluster } from "../../support/strict/strict-cluster.ts";
+import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
 import type { Worker } from "../../support/worker/worker-client.ts";
 
 /** A timeout for calls that must fail for another reason. It is longer than the test can take. */
@@ -23,7 +24,7 @@ const REDIS: ServerCounts = { servers: 3, needed: 2, reachedWithOne: 1, reachedW
 const JETSTREAM: ServerCounts = { servers: 1, needed: 1, reachedWithOne: 0, reachedWithTwo: 1 };
 
 type Start = () => Promise<LeaseFixture>;
-const onRedis: Start = () => StrictCluster.start(2, 3_000);
+const onRedis: Start = () => StrictCluster.start(2, SHORT_TTL_MS);
 const onJetstream: Start = () => JetstreamCluster.start(2, 15_000);
 
 /**

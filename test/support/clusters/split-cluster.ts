@@ -3,6 +3,7 @@ import { redisLeases } from "../../../src/redis.ts";
 import { eventually } from "../eventually.ts";
 import { type NatsCluster, startNatsCluster } from "../servers/nats-server.ts";
 import type { RedisServer } from "../servers/redis-server.ts";
+import { SHORT_TTL_MS } from "../strict/ttl.ts";
 
 const FAILURE_DETECTION = {
   heartbeatMs: 200,
@@ -11,7 +12,6 @@ const FAILURE_DETECTION = {
   arbiterTimeoutMs: 1_000,
   busGraceMs: 2_000,
 } as const;
-const LEASE_TTL_MS = 2_000;
 
 const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -46,7 +46,7 @@ export class SplitCluster implements AsyncDisposable {
       bus: natsBus({ servers: this.#nats.servers[side === "left" ? 0 : 1]?.url ?? "" }),
       leases: redisLeases([`redis://${this.#userOf(side)}:any@127.0.0.1:${this.#redis.port}`], {
         namespace: this.#name,
-        ttlMs: LEASE_TTL_MS,
+        ttlMs: SHORT_TTL_MS,
       }),
       failureDetection: FAILURE_DETECTION,
       logger: SILENT,

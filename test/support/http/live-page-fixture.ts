@@ -4,6 +4,7 @@ import { type MemoryLeaseStore, memoryLeases } from "../../../src/testing.ts";
 import { createPartitionableBus, type PartitionableBus } from "../../../tools/demo/partitionable-bus.ts";
 import { eventually } from "../eventually.ts";
 import { freePort } from "../network/free-port.ts";
+import { SHORT_TTL_MS } from "../strict/ttl.ts";
 
 const NORTH = ["oslo", "cairo", "lima"] as const;
 const SOUTH = ["delhi", "perth"] as const;
@@ -15,7 +16,6 @@ export const BIDI_NAME = "pay\u202egnillib\u202c/\u200bdue";
 const METADATA_BYTES = 16 * 1024;
 const LARGE = { note: `<script>document.title='owned'</script>${"long ".repeat(2_000)}` };
 
-const TTL_MS = 3_000;
 /** Short failure detection timeouts, just long enough to observe each phase of a partition. */
 const DETECTION = { heartbeatMs: 200, suspectAfterMs: 800, deadAfterMs: 2_500, disconnectGraceMs: 400 };
 
@@ -40,7 +40,7 @@ export class LivePageFixture {
 
   static async start(): Promise<LivePageFixture> {
     const port = await freePort();
-    const leases = memoryLeases({ ttlMs: TTL_MS });
+    const leases = memoryLeases({ ttlMs: SHORT_TTL_MS });
     const buses = new Map<City, PartitionableBus>();
     const nodes = new Map<City, ClusterNode>();
     for (const name of [...NORTH, ...SOUTH]) {

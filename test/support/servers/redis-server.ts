@@ -46,11 +46,6 @@ export class RedisServer extends ServerProcess {
     }
   }
 
-  /** The uptime that the Redis server reports, in whole seconds. */
-  async uptimeSeconds(): Promise<number> {
-    return Number(/uptime_in_seconds:(\d+)/.exec(String(await this.ask("INFO", "server")))?.[1]);
-  }
-
   protected override command(configFile: string): readonly [string, ...string[]] {
     return ["redis-server", configFile];
   }

@@ -27,6 +27,7 @@ import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HTML_NAME, LivePageFixture } from "../../../support/http/live-page-fixture.ts";
 import { freePort } from "../../../support/network/free-port.ts";
+import { LONG_TTL_MS } from "../../../support/strict/ttl.ts";
 
 let browser: Browser;
 
@@ -49,7 +50,7 @@ async function fits(page: Page): Promise<boolean> {
 
 test("the live dashboard shows a cluster that uses only the registry, with its traffic", async () => {
   const port = await freePort();
-  const leases = memoryLeases({ ttlMs: 3_000 });
+  const leases = memoryLeases({ ttlMs: LONG_TTL_MS });
   const start = (name: string) =>
     startNode({ cluster: "registry", name, bus: embeddedBus({ port }), leases });
   await using web = await start("web");
@@ -251,7 +252,7 @@ describe("the live dashboard's table rows", () => {
 
   beforeAll(async () => {
     busPort = await freePort();
-    const leases = memoryLeases({ ttlMs: 3_000 });
+    const leases = memoryLeases({ ttlMs: LONG_TTL_MS });
     const start = (name: string) =>
       startNode({ cluster: "shop", name, bus: embeddedBus({ port: busPort }), leases });
     web = await start("web");

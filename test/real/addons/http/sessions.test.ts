@@ -4,6 +4,7 @@ import { HttpClient, HttpSession } from "../../../support/http/http-client.ts";
 import { ServiceProcess } from "../../../support/http/service-process.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
+import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 /** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;
@@ -24,7 +25,7 @@ beforeAll(async () => {
   env = {
     NATS_URL: nats.url,
     REDIS_URLS: redis.map(({ url }) => url).join(","),
-    ROLLCALL_LEASE_TTL_MS: "3000",
+    ROLLCALL_LEASE_TTL_MS: String(SHORT_TTL_MS),
     ROLLCALL_CLUSTER: CLUSTER,
   };
   [first, second] = await Promise.all([start("first"), start("second")]);

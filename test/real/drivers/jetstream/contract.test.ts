@@ -5,9 +5,6 @@ import { pause } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 
-/** Short, because these tests use real time, but long enough for a busy machine to act within half a TTL. */
-const TTL_MS = 2_000;
-
 let server: NatsServer;
 beforeAll(async () => {
   server = await NatsServer.start({ jetstream: true });
@@ -17,13 +14,13 @@ afterAll(() => server[Symbol.asyncDispose]());
 let buckets = 0;
 
 /** A bucket that was never used. All connections go through one proxy. */
-async function harness(): Promise<LeaseHarness> {
+async function harness(ttlMs: number): Promise<LeaseHarness> {
   const proxy = await TcpProxy.start(server.port);
   buckets += 1;
   const options: JetstreamLeasesOptions = {
     servers: `nats://127.0.0.1:${proxy.port}`,
     bucket: `contract-${buckets}`,
-    ttlMs: TTL_MS,
+    ttlMs,
     replicas: 1,
   };
   return {

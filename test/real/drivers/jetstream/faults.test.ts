@@ -12,6 +12,7 @@ import { ownedPerTest } from "../../../support/per-test.ts";
 import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 import { QuorumNode } from "../../../support/strict/quorum-node.ts";
+import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 /** The TTL of the contended name. Tests have to wait this long for each expiry. */
 const TTL_MS = 4_000;
@@ -222,7 +223,7 @@ test.concurrent("leases and fencing tokens survive a kill and restart of the who
 
 test.concurrent("fencing tokens keep increasing after the JetStream stream that stores the leases is deleted", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
-  const options = { servers: server.url, ttlMs: 1_000, replicas: 1 } as const;
+  const options = { servers: server.url, ttlMs: SHORT_TTL_MS, replicas: 1 } as const;
   const a = await member(options, "a");
   const token = await a.take("x", { proposal: 7_000 });
   await withClient(server.url, async (client) => {

@@ -7,6 +7,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 const STREAM = "rollcall-lease-default";
 /** Longer than any test takes. */
@@ -188,7 +189,7 @@ test.concurrent("JetStream leases name the option to set if the account requires
 
 test.concurrent("purging the JetStream lease stream suspends lease grants for only one TTL", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
-  const options = { servers: server.url, ttlMs: 1_000 };
+  const options = { servers: server.url, ttlMs: SHORT_TTL_MS };
   const a = await member(options, "a");
   const token = await a.take("x");
   await withManager(server.url, (manager) => manager.streams.purge(STREAM));

@@ -1,0 +1,102 @@
+import { expect, test } from "vitest";
+import { makeSessionId } from "../../../src/lease/requests.ts";
+import { eventually } from "../../support/eventually.ts";
+import { type Get, SERVER } from "./fixture.ts";
+import { SessionClient } from "./session-client.ts";
+
+/** These tests wait for a TTL to pass, so they run concurrently. */
+export function describeExpiry(get: Get): void {
+  test.concurrent("a lease session lives while it is renewed", async () => {
+    const { ttlMs } = get();
+    const a = await get().member("a");
+    await a.take("x");
+    await get().pass(2 * ttlMs, [a]);
+    const b = await get().member("b");
+    expect(await b.acquire("x")).toMatchObject({ kind: "held" });
+  });
+
+  test.concurrent("a lease session expires one TTL after the last renewal", async () => {
+    const { ttlMs } = get();
+    const [a, b] = [await get().member("a"), await get().member("b")];
+    await a.take("x");
+    await get().pass(0.5 * ttlMs, [a, b]);
+    expect(await b.acquire("x")).toMatchObject({ kind: "held" });
+    await get().pass(1.1 * ttlMs, [b]);
+    expect(await a.renew()).toEqual({ kind: "noSession" });
+    expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
+  });
+
+  test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
+    const { harness, ttlMs } = get();
+    if (harness.store.servers.length === 1) return;
+    const [a, b] = [await get().member("a"), await get().member("b")];
+    // Restart both TTLs here, however long the second client took to connect.
+    await Promise.all([a.renew(), b.renew()]);
+    await get().pass(0.6 * ttlMs);
+    await a.take("x");
+    expect(await b.confirm("y", 200, "attach")).toBe("stored");
+    await get().pass(0.6 * ttlMs);
+    expect(await a.read("x")).toMatchObject({ kind: "vote" });
+    expect(await a.read("y")).toMatchObject({ kind: "vote" });
+  });
+
+  test.concurrent("a lease server's renewal replies carry a server timestamp that advances with time", async () => {
+    const a = await get().member("a");
+    const first = await a.renew();
+    await get().pass(get().ttlMs / 2);
+    const second = await a.renew();
+    if (first.kind !== "kept" || second.kind !== "kept") throw new Error("it should be kept");
+    expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
+  });
+
+  test.concurrent("a node does not regain its expired leases by opening a new session", async () => {
+    const a = await get().member("a");
+    await a.take("x");
+    await get().pass(1.1 * get().ttlMs);
+    const again = new SessionClient(a.peer, SERVER, makeSessionId("a", 2));
+    await again.open();
+    expect(await again.read("x")).toEqual({ kind: "none" });
+    expect(await again.confirm("x", 500)).toBe("lost");
+  });
+
+  test.concurrent("a newly initialized lease server immediately issues fencing tokens above the given minimum", async () => {
+    if (get().harness.dataLoss === undefined) return;
+    const peer = await get().peer("a");
+    // First use can be distinguished from data loss only after the server has been up for longer than a session lasts.
+    await eventually(async () => {
+      const status = await get().status();
+      return status.kind === "guarded" && status.upMs > get().ttlMs;
+    });
+    const first = await get().status();
+    if (first.kind !== "guarded") throw new Error("it should keep out");
+    const recover = { kind: "recover", guard: first.guard, floor: 5_000, first: true } as const;
+    expect(await peer.ask(SERVER, recover)).toEqual({ kind: "ready", maxToken: 5_000 });
+    // A second client that initializes the server at the same time changes nothing.
+    expect(await peer.ask(SERVER, { ...recover, floor: 9_000 })).toEqual({ kind: "ready", maxToken: 5_000 });
+    const member = await get().member("b");
+    expect(await member.take("x")).toBe(5_001);
+  });
+
+  test.concurrent("a name's fencing token increases with every grant, however the previous lease ended", async () => {
+    const [a, b] = [await get().member("a"), await get().member("b")];
+    const tokens = [await a.take("x"), await a.take("x")];
+    await a.release("x");
+    tokens.push(await b.take("x"));
+    await b.release("x");
+    tokens.push(await a.take("x", { claim: 2 }));
+    await a.ask("close", {});
+    tokens.push(await b.take("x", { claim: 2 }));
+    await get().pass(1.1 * get().ttlMs);
+    tokens.push(await (await get().member("c")).take("x"));
+    expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
+  });
+
+  test.concurrent("a lease is reserved for the first waiter when the holder's session expires", async () => {
+    const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
+    await a.take("x");
+    await b.acquire("x", { ticket: 0 });
+    await get().pass(1.1 * get().ttlMs, [b, c]);
+    expect(await c.acquire("x")).toMatchObject({ kind: "reserved" });
+    expect(await b.acquire("x", { ticket: 0 })).toMatchObject({ kind: "granted" });
+  });
+}

@@ -2,7 +2,7 @@ import { describe, vi } from "vitest";
 import { perTest } from "../support/per-test.ts";
 import { LONG_TTL_MS, SHORT_TTL_MS } from "../support/strict/ttl.ts";
 import { describeExpiry } from "./lease/expiry.ts";
-import { type LeaseHarness, makeFixture } from "./lease/fixture.ts";
+import { type LeaseHarness, makeFixture, ResendingPeer } from "./lease/fixture.ts";
 import { describeDataLoss, describeSilence } from "./lease/guard.ts";
 import { describeQueues } from "./lease/queues.ts";
 import { describeConnections, describeFirstUse, describeSessions } from "./lease/sessions.ts";
@@ -19,10 +19,9 @@ const MAX_CONCURRENT_TESTS = 16;
  */
 export function describeLeases(name: string, makeHarness: (ttlMs: number) => Promise<LeaseHarness>): void {
   vi.setConfig({ maxConcurrency: MAX_CONCURRENT_TESTS });
-  const fixtureWith = (ttlMs: number) => perTest(async () => makeFixture(await makeHarness(ttlMs)));
 
   describe(name, () => {
-    const get = fixtureWith(LONG_TTL_MS);
+    const get = perTest(async () => makeFixture(await makeHarness(LONG_TTL_MS)));
     describeFirstUse(get);
     describeSessions(get);
     describeVotes(get);
@@ -32,7 +31,7 @@ export function describeLeases(name: string, makeHarness: (ttlMs: number) => Pro
   });
 
   describe(`${name}, as time passes`, () => {
-    const get = fixtureWith(SHORT_TTL_MS);
+    const get = perTest(async () => makeFixture(await makeHarness(SHORT_TTL_MS), ResendingPeer));
     describeExpiry(get);
     describeSilence(get);
     describeDataLoss(get);

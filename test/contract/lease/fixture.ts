@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import type { LeaseStore } from "../../../src/lease/port.ts";
-import type { LeaseReply } from "../../../src/lease/requests.ts";
+import type { LeaseReply, LeaseRequest } from "../../../src/lease/requests.ts";
 import { LeasePeer } from "../../support/strict/lease-peer.ts";
 import { SessionClient } from "./session-client.ts";
 
@@ -41,12 +41,22 @@ export const SERVER = 0;
 
 export type Get = () => LeaseContractFixture;
 
-export async function makeFixture(harness: LeaseHarness): Promise<LeaseContractFixture & AsyncDisposable> {
+/** A stall of a third of the TTL makes a driver reconnect. Like a node, this peer then repeats its unanswered requests. */
+export class ResendingPeer extends LeasePeer {
+  override ask(server: number, request: LeaseRequest): Promise<LeaseReply> {
+    return this.askWithRetry(server, request);
+  }
+}
+
+export async function makeFixture(
+  harness: LeaseHarness,
+  Peer = LeasePeer,
+): Promise<LeaseContractFixture & AsyncDisposable> {
   const { store } = harness;
   const { ttlMs } = store.settings;
   const peers: LeasePeer[] = [];
   const peer = async (name: string): Promise<LeasePeer> => {
-    const made = new LeasePeer(store, name);
+    const made = new Peer(store, name);
     peers.push(made);
     await made.connected(SERVER);
     return made;

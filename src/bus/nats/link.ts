@@ -275,6 +275,14 @@ export class Link implements ServerSink {
       this.#socket = connectTls({ socket: plain, ...options });
       this.#onceOpen("secureConnect");
     });
+    // Bun 1.3 does not check the certificate's names when it connects to an IP address.
+    if (process.versions["bun"] === undefined || options.servername || options.rejectUnauthorized === false)
+      return;
+    const mismatch = options.checkServerIdentity?.(
+      certificateNames[0],
+      (this.#socket as TLSSocket).getPeerCertificate(),
+    );
+    if (mismatch) throw mismatch;
   }
 
   #onceOpen(event: "connect" | "secureConnect"): void {

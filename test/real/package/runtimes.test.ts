@@ -80,6 +80,15 @@ for (const [runtime, ...flags] of RUNTIMES)
       expect(await resultOf(command, "tls", { NATS_URL: nats.url, NODE_EXTRA_CA_CERTS: ca })).toBe(200_000);
     });
 
+    test("a node refuses a trusted certificate that was issued for another name", async () => {
+      const { ca, cert, key } = makeCertificates(folder, "other", "DNS:other.example");
+      const config = `tls { cert_file: "${cert}", key_file: "${key}", timeout: 60 }`;
+      await using nats = await NatsServer.start({ config });
+      await using program = start(command, ["tls.mjs"], { NATS_URL: nats.url, NODE_EXTRA_CA_CERTS: ca });
+      expect(await program.ended()).toBe(1);
+      expect(program.output).toMatch(/certificate/);
+    });
+
     test("the stack of a failed request names the caller", async () => {
       expect(await resultOf(command, "stacks")).toEqual(["call", "register", "waitFor", "service", "object"]);
     });

@@ -6,10 +6,18 @@ import { ok, twoServers } from "../../../../support/channels/channels-joins.ts";
 
 type Feed = Context<User, { news: Record<string, unknown> }>;
 
+/** Every user refers to this object, as if the program kept it in memory. */
+const access = {
+  roles: ["admin"],
+  scopes: new Set(["audit"]),
+  teams: new Map([["shop", { isOwner: true }]]),
+};
+Object.assign(access, { cycle: access, method() {} });
+
 /** A token is a role, a number, and optionally the name of a field for that number. */
 function userWith(token = "") {
   const [role, number, field] = token.split(" ");
-  return { id: "ann", role, expiresMs: Date.now() + 60_000, ...(field && { [field]: number }) };
+  return { id: "ann", role, access, expiresMs: Date.now() + 60_000, ...(field && { [field]: number }) };
 }
 const world = twoServers({ connect: ({ token }) => userWith(token) });
 const Any = z.looseObject({});
@@ -84,4 +92,16 @@ test.each(["iat", "exp", "nbf", "jti"])("a new %s does not count as a change of 
   await ask("watch");
   expect([await renew(`member 1 ${field}`), await renew(`member 2 ${field}`)]).toEqual([[], []]);
   expect(await renew("member 3 scope")).toEqual(RESTARTED);
+});
+
+test.each([
+  ["an array", () => access.roles.pop()],
+  ["a set", () => access.scopes.clear()],
+  ["an object in a map", () => Object.assign(access.teams.get("shop") ?? {}, { isOwner: false })],
+])("a change in place to %s counts as a change of the user", async (_, demote) => {
+  const { ask, renew } = await joinFeed();
+  await ask("watch");
+  expect(await renew("member 1")).toEqual([]);
+  demote();
+  expect(await renew("member 2")).toEqual(RESTARTED);
 });

@@ -1,13 +1,21 @@
 import { createHook } from "node:async_hooks";
 import type { ChildProcess } from "node:child_process";
-import { subtle } from "node:crypto";
+import nodeCrypto, { subtle } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { isPromise } from "node:util/types";
+import zlib from "node:zlib";
 import { IS_NODE } from "../../kernel/environment/runtime.ts";
 import { MAX_TIMER_MS, monotonicNow } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import { currentProcess, type SimulatedProcess } from "./process.ts";
-import { type Callable, framesAbove, isApplicationFrame, type Restore, replace } from "./replace.ts";
+import {
+  type Call,
+  type Callable,
+  framesAbove,
+  isApplicationFrame,
+  type Restore,
+  replace,
+} from "./replace.ts";
 import { Timeout } from "./timers.ts";
 
 /** Virtual time waits this long for one request or child process. A read from a pipe may never end. */
@@ -16,6 +24,8 @@ const MAX_REQUEST_MS = 5_000;
 const MAX_IMMEDIATES = 1_000;
 const SYSTEM_REQUEST = /^(FSREQ|FILEHANDLECLOSEREQ|GETADDRINFOREQ)/;
 const CRYPTO_REQUEST = /^[A-Z\d]+(?<!HTTPCLIENT)REQUEST$/;
+const CRYPTO_JOB = /^(argon2|checkPrime|generate(Key|KeyPair|Prime)|hkdf|pbkdf2|scrypt|sign|verify)$/;
+const ZLIB_JOB = /^((de|in)flate(Raw)?|(g|gun|un)zip|(brotli|zstd)(Compress|Decompress))$/;
 const TIMER_FRAME = /[( ]node:(internal\/)?(async_hooks|timers)/;
 
 /** The fields of a real timer that Node.js has kept stable, though undocumented. */
@@ -32,8 +42,8 @@ export class RealWork {
   readonly unawaited = new Set<string>();
   /** Each child process whose output is still open, with the end of the wait for it. */
   readonly #children = new Map<ChildProcess & { readonly _handle?: { hasRef?(): boolean } | null }, number>();
-  /** Each request, by its async id or its promise, with the end of the wait for it. */
-  readonly #requests = new Map<number | Promise<unknown>, number>();
+  /** Each request, by its async id, promise or callback, with the end of the wait for it. */
+  readonly #requests = new Map<number | object, number>();
   /** Enabled by the first request, because it runs for every promise. */
   readonly #endings = createHook({ before: (id) => void this.#requests.delete(id) });
   #lastImmediate: { readonly _destroyed?: boolean } | undefined;
@@ -57,7 +67,13 @@ export class RealWork {
     };
     subscribe("child_process", this.#onChild);
     const starts = createHook({ init }).enable();
-    const restores = IS_NODE ? [] : this.#watchWebCrypto();
+    const restores = IS_NODE
+      ? []
+      : [
+          ...this.#watchWebCrypto(),
+          ...this.#watchCallbacks(nodeCrypto, CRYPTO_JOB),
+          ...this.#watchCallbacks(zlib, ZLIB_JOB),
+        ];
     return () => {
       for (const restore of restores) restore();
       unsubscribe("child_process", this.#onChild);
@@ -118,6 +134,23 @@ export class RealWork {
     return Object.getOwnPropertyNames(Object.getPrototypeOf(subtle))
       .filter((name) => name !== "constructor")
       .flatMap((name) => replace(subtle, { [name]: ({ args, real }) => this.#follow(real(...args)) }));
+  }
+
+  #watchCallbacks(owner: object, jobs: RegExp): Restore[] {
+    const watched = ({ args, real }: Call): unknown => {
+      const callback = args.at(-1);
+      if (typeof callback !== "function") return real(...args);
+      let isDone = false;
+      const done: Callable = (...results) => {
+        isDone = true;
+        this.#requests.delete(done);
+        return callback(...results);
+      };
+      const result = real(...args.slice(0, -1), done);
+      if (!isDone) this.#requests.set(done, monotonicNow(realClock) + MAX_REQUEST_MS);
+      return result;
+    };
+    return Object.keys(owner).flatMap((name) => (jobs.test(name) ? replace(owner, { [name]: watched }) : []));
   }
 
   #follow(result: unknown): unknown {

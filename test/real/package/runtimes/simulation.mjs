@@ -1,5 +1,7 @@
-// Uses Web Crypto, and the functions that only newer runtimes have, in three simulations. Prints a result for each.
+// Uses cryptography, compression, and the functions that only newer runtimes have, in three simulations. Prints a result for each.
 import nodeCrypto from "node:crypto";
+import { promisify } from "node:util";
+import zlib from "node:zlib";
 import { simulate } from "rollcall/testing";
 
 const HASH = { name: "PBKDF2", hash: "SHA-256", salt: new Uint8Array(16), iterations: 50_000 };
@@ -9,6 +11,8 @@ async function workload(sim) {
   const startMs = Date.now();
   const key = await crypto.subtle.importKey("raw", new Uint8Array(8), "PBKDF2", false, ["deriveBits"]);
   await crypto.subtle.deriveBits(HASH, key, 256);
+  await promisify(nodeCrypto.scrypt)("password", "salt", 32);
+  await promisify(zlib.gzip)(new Uint8Array(1_000_000));
   const now = globalThis.Temporal?.Now;
   const temporal =
     now &&

@@ -394,7 +394,7 @@ export class Shell {
   }
 
   async #close(kind: NodeClosed["kind"], error: RollcallError | undefined): Promise<void> {
-    const { core, deadlines, inbox, leases, monitors, nodes, scopes } = this.parts;
+    const { core, deadlines, inbox, leases, messaging, monitors, nodes, scopes } = this.parts;
     announce({ kind: "stopping", owner: core });
     const isKnown = this.#isJoined;
     if (error !== undefined) {
@@ -414,7 +414,11 @@ export class Shell {
     await this.#reportExits(processes);
     if (this.parts.topicTraffic !== undefined) await this.parts.topicTraffic.close();
     const timeoutMs = HAND_OVER_MS + HAND_OVER_ROUND_TRIPS * core.roundTrips.longestMs;
+    const resendMs = Math.min(core.limits.callMs, core.drainDeadline.endsAtMs - monotonicNow(core.clock));
+    const resent =
+      error === undefined && this.connection.connected ? messaging.senders.finish(resendMs) : undefined;
     if (handsOver) await this.handOver({ operation: "stop", timeoutMs });
+    await resent;
     // Wait for the lease releases now, because nodes that wait for those names are notified over the bus.
     await released;
     this.#phase = "stopped";
@@ -425,7 +429,7 @@ export class Shell {
     core.machineDriver.close();
     core.outbox.flush();
     this.#claim?.abandon(this.#closedError());
-    this.parts.messaging.senders.close(this.#closedError);
+    messaging.senders.close(this.#closedError);
     core.waits.close(this.#closedError);
     core.scheduler.close();
     core.outbox.close();

@@ -1,5 +1,5 @@
 import type { MemberList } from "../../groups/member-lists.ts";
-import type { GroupEvent } from "../../groups/types.ts";
+import type { GroupEvent, Member } from "../../groups/types.ts";
 import { invariant } from "../../kernel/errors/errors.ts";
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
@@ -8,12 +8,19 @@ import type { NodeParts } from "../../node/assemble-node.ts";
 import type { JobDirectory, JobView } from "../../node/routes/types.ts";
 import type { ScopedName } from "../../node/strict/key.ts";
 import type { EventStreams } from "../../runtime/watches/event-streams.ts";
-import { GROUP_PREFIX, groupOf, isCandidateStatus, MAX_NAME_CHARS } from "./singleton-group.ts";
+import {
+  type CandidateStatus,
+  GROUP_PREFIX,
+  groupOf,
+  isAvailable,
+  isCandidateStatus,
+  MAX_NAME_CHARS,
+} from "./singleton-group.ts";
 
 /** Reads the groups of singletons for the senders on this node, which need not be a candidate itself. */
 export class SingletonDirectory implements JobDirectory {
-  /** How many jobs start or stop on this node. */
-  changing = 0;
+  /** How many jobs are stopping on this node. */
+  stopping = 0;
   readonly #reader: GroupReader;
   readonly #streams: EventStreams<GroupEvent>;
   /** Every message to a name asks whether that is a singleton's, which must not build a string. */
@@ -29,8 +36,8 @@ export class SingletonDirectory implements JobDirectory {
     this.#groups = reader.indexPrefix(GROUP_PREFIX);
   }
 
-  get isChangingHere(): boolean {
-    return this.changing > 0;
+  get isStoppingHere(): boolean {
+    return this.stopping > 0;
   }
 
   viewOf({ name, scope }: ScopedName, isStrict: boolean): JobView | undefined {
@@ -46,6 +53,11 @@ export class SingletonDirectory implements JobDirectory {
     return isStrict ? views.strict : views.plain;
   }
 
+  candidatesOf(name: string): readonly Member<CandidateStatus>[] {
+    const { all } = this.#reader.memberList(this.#groups.get(name) ?? groupOf(name));
+    return all.filter((member): member is Member<CandidateStatus> => isCandidateStatus(member.meta));
+  }
+
   watch(name: string, onChange: () => void): () => void {
     const group = groupOf(name);
     const watcher = this.#streams.add(group, () => ({ push: onChange, end: onChange }));
@@ -54,13 +66,14 @@ export class SingletonDirectory implements JobDirectory {
 }
 
 function readView(list: MemberList, strict: boolean): JobView | undefined {
-  let view: { starting: Pid[]; stopping: Pid[]; runsOn: NodeId[]; hasCandidate: boolean } | undefined;
+  let view: { stopping: Pid[]; runsOn: NodeId[]; isStarting: boolean; hasCandidate: boolean } | undefined;
   for (const { meta, node } of list.all) {
     if (!isCandidateStatus(meta) || meta.strict !== strict) continue;
-    view ??= { starting: [], stopping: [], runsOn: [], hasCandidate: false };
-    if (meta.runs) view.runsOn.push(node);
-    else if (isPid(meta.pid)) (meta.stops === true ? view.stopping : view.starting).push(meta.pid);
-    view.hasCandidate ||= meta.available ?? meta.failed === undefined;
+    view ??= { stopping: [], runsOn: [], isStarting: false, hasCandidate: false };
+    if (isPid(meta.pid) && meta.stops === true) view.stopping.push(meta.pid);
+    else if (meta.runs || meta.pid !== undefined) view.runsOn.push(node);
+    view.isStarting ||= meta.pid !== undefined && !meta.runs && meta.stops !== true;
+    view.hasCandidate ||= isAvailable(meta);
   }
   return view;
 }

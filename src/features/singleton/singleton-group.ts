@@ -33,6 +33,10 @@ export function isCandidateStatus(meta: unknown): meta is CandidateStatus {
   return [hands, runs, strict].every((flag) => typeof flag === "boolean");
 }
 
+export function isAvailable({ available, failed }: CandidateStatus): boolean {
+  return available ?? failed === undefined;
+}
+
 /** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
 export const GROUP_PREFIX = "singleton:";
 

@@ -37,7 +37,7 @@ export async function untilRunning(
     let hint = "";
     for (const { meta, node: id } of node.groups.sharedMembers(groupOf(name))) {
       if (!isCandidateStatus(meta)) continue;
-      if (meta.runs && meta.available !== false && id !== node.id) return;
+      if (meta.runs && meta.available !== false && id !== node.id && !core.machine.isSuspect(id)) return;
       if (typeof meta.failed === "string") hint = ` It failed on ${id}: ${meta.failed}`;
     }
     const leftMs = remainingMs();

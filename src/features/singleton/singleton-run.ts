@@ -17,7 +17,7 @@ const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";
 
 /**
- * A job that leaves first handles the messages in its mailbox: for at most `totalMs` or a share of the drain, and only while none takes
+ * A job that leaves may first finish some messages: for at most `totalMs` or a share of the drain, and only while none takes
  * longer than `eachMs`, because a handler may be waiting for the job's signal.
  */
 const FINISH = { eachMs: 500, totalMs: 10_000, shareOfDrain: 1 / 3 } as const;
@@ -85,11 +85,11 @@ export class SingletonRun<T> {
     }
   }
 
-  /** Ends the run between two messages, once it has handled those that have arrived by now. */
-  endAfterMessages(): void {
+  /** Ends the run between two messages, once it has handled the current one and `count` more. */
+  endAfter(count: number): void {
     const { clock, drainDeadline } = this.#core;
     const { process } = this;
-    const hasMessages = this.#isHandling || this.#held !== undefined || process.queuedMessages > 0;
+    const hasMessages = this.#isHandling || this.#held !== undefined || count > 0;
     if (this.#running === undefined || this.#stopSignal.aborted || !hasMessages) {
       this.#end();
       return;
@@ -99,7 +99,7 @@ export class SingletonRun<T> {
       beganAtMs +
       Math.min(FINISH.totalMs, (drainDeadline.endsAtMs - beganAtMs) * FINISH.shareOfDrain) -
       monotonicNow(clock);
-    const last = process.started + process.queuedMessages;
+    const last = process.started + count;
     const setTimer = () => clock.after(Math.max(0, Math.min(FINISH.eachMs, leftMs())), this.#end);
     let cancelTimer = setTimer();
     this.#stopSignal.addEventListener("abort", () => cancelTimer());

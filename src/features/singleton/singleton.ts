@@ -17,7 +17,7 @@ import type { Lease } from "../../node/strict/types.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
-import { type CandidateStatus, checkSameStrictness, groupOf, isCandidateStatus } from "./singleton-group.ts";
+import { type CandidateStatus, checkSameStrictness, groupOf, isAvailable } from "./singleton-group.ts";
 import { SingletonResolver, strictHolderOf, watchName } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Role, Singleton, Started } from "./types.ts";
@@ -211,7 +211,11 @@ export class Candidate<T> implements Singleton {
     process.onEnd(() => role.refuseHeld());
     const leave = (): void => {
       this.#updateStatus({ available: false });
-      role.endAfterMessages();
+      // What the next holder can handle must not take time from `stop`.
+      const hasSuccessor = this.#others().some(({ meta }) => isAvailable(meta));
+      const mustFinish =
+        !hasSuccessor || process.hasMessage((each) => !this.#context.receiver.canReturn(each));
+      role.endAfter(mustFinish ? process.queuedMessages : 0);
     };
     try {
       let hold: HeldName;
@@ -247,11 +251,9 @@ export class Candidate<T> implements Singleton {
       if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#untilMessagesReturned();
     });
     if (lost.aborted || this.#leaving.signal.aborted) abortInEmptyContext(stopping);
-    this.#context.directory.changing += 1;
     try {
       await this.#run(hold, stopping, role);
     } finally {
-      this.#context.directory.changing -= 1;
       // Until the lease servers know of the release, a lookup still finds this process.
       lost.removeEventListener("abort", onLost);
       await hold.release();
@@ -276,9 +278,8 @@ export class Candidate<T> implements Singleton {
     const details = { singleton: this.#name, pid: role.process.pid };
     log.info(details, "A singleton has started on this node.");
     try {
-      directory.changing -= 1;
       await untilAborted(stopping.signal);
-      directory.changing += 1;
+      directory.stopping += 1;
       if (this.#leaving.signal.aborted) log.info(details, "A singleton is leaving this node.");
       else log.warn(details, "A singleton has lost its name, and stops on this node.");
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
@@ -289,6 +290,7 @@ export class Candidate<T> implements Singleton {
       const state = await this.#awaitCallback("stop", role.stop(), hold, () => true);
       if (state !== undefined && canHandOver()) await this.#handover.offer(role.encodeResult(state));
     } finally {
+      directory.stopping -= 1;
       this.#running = undefined;
       counts.singletonsRunning -= 1;
     }
@@ -415,8 +417,9 @@ export class Candidate<T> implements Singleton {
   }
 
   #others() {
-    const members = this.#node.groups.members<CandidateStatus>(groupOf(this.#name));
-    return members.filter(({ meta, pid }) => pid !== this.#member.pid && isCandidateStatus(meta));
+    // Unlike `node.groups`, this does not throw in an abort listener while the node stops.
+    const members = this.#member.signal.aborted ? [] : this.#context.directory.candidatesOf(this.#name);
+    return members.filter(({ pid }) => pid !== this.#member.pid);
   }
 
   /** Returns how many nodes rank ahead of this one. The ranking differs per name, which spreads singletons over the nodes. */

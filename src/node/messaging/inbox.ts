@@ -259,6 +259,9 @@ export class Inbox {
         case "returned":
           this.#handleReturned(node, message);
           return;
+        case "senderStops":
+          this.#options.receiver.nodeLeft(node);
+          return;
         case "clockStood":
           this.#clocks.forget(node);
           return;

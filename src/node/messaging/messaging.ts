@@ -18,7 +18,7 @@ import type { PidLike } from "../../runtime/types.ts";
 import { toWaitOptions } from "../../runtime/waiting/wait-options.ts";
 import type { WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { Stream } from "../../wire/frame.ts";
-import { repeatedStream, userMessages } from "../../wire/message-wire.ts";
+import { type RouteMark, repeatedStream, userMessages } from "../../wire/message-wire.ts";
 import { mutablePayload, payloadOf, withTrace } from "../../wire/payload.ts";
 import type { NodeCore } from "../core.ts";
 import { NameSenders } from "../routes/name-senders.ts";
@@ -62,7 +62,7 @@ export class Messaging {
     | {
         readonly to: Pid;
         readonly from: Pid | undefined;
-        readonly route: HolderRoute | undefined;
+        readonly mark: RouteMark | undefined;
         readonly stream: Stream;
       }
     | undefined;
@@ -240,13 +240,14 @@ export class Messaging {
     const node = route?.node ?? nodeOfPid(to);
     if (node === self) {
       const payload = withTrace(payloadOf(value), span);
-      const origin = originOf(self, route?.id);
+      const origin = originOf(self, route?.mark);
       return this.receiver.deliver(
         serialOfPid(to),
         new Delivery(payload, from, route?.strictKey, undefined, undefined, origin),
       );
     }
     if (!machine.isUp(node) || hasInvalidSerial(to)) return false;
+    if (route !== undefined) route.hasCarriedSends = true;
     const stream = this.#streamTo(to, from, span, route);
     outbox.checkRoom(stream, value.bytes, node);
     outbox.sendTo(node, stream, value.bytes);
@@ -260,7 +261,7 @@ export class Messaging {
     route: HolderRoute | undefined,
   ): Stream {
     const last = this.#lastStream;
-    if (span === undefined && last?.to === to && last.from === from && last.route === route)
+    if (span === undefined && last?.to === to && last.from === from && last.mark === route?.mark)
       return last.stream;
     const stream = repeatedStream({
       kind: "send",
@@ -268,9 +269,9 @@ export class Messaging {
       from,
       holding: route?.holding,
       span,
-      route: route?.id,
+      route: route?.mark,
     });
-    if (span === undefined) this.#lastStream = { to, from, route, stream };
+    if (span === undefined) this.#lastStream = { to, from, mark: route?.mark, stream };
     return stream;
   }
 
@@ -301,7 +302,7 @@ export class Messaging {
         route?.strictKey,
         reply,
         chain,
-        originOf(self, route?.id),
+        originOf(self, route?.mark),
       );
       delivery.isForOnStop = onStop !== undefined;
       if (process !== undefined && route === undefined) processes.deliverTo(process, delivery);
@@ -340,7 +341,7 @@ export class Messaging {
       span,
       isImpatient: call.isImpatient,
       isForOnStop: caller.onStop !== undefined,
-      route: route?.id,
+      route: route?.mark,
     });
     call.remote = new RemoteCall(this.#core.outbox, node, call.id, encoded);
     call.remote.send();

@@ -17,10 +17,12 @@ export class HeldSend implements Linked<Held> {
   readonly message: OutgoingSend;
   readonly bytes: number;
   readonly sinceMs: number;
+  readonly isReturned: boolean;
   /** Resolves when the message has been sent or dropped. */
   done: Deferred<void> | undefined;
 
-  constructor(message: OutgoingSend, nowMs: number) {
+  constructor(message: OutgoingSend, nowMs: number, isReturned: boolean) {
+    this.isReturned = isReturned;
     this.message = message;
     this.bytes = SEND_BYTES + message.value.bytes.length;
     this.sinceMs = nowMs;
@@ -88,10 +90,10 @@ export class HeldMessages {
   }
 
   /** Resolves when the sends that are here now have left. Undefined if there are none. */
-  untilSent(): Promise<void> | undefined {
+  untilSent(onlyReturned = false): Promise<void> | undefined {
     for (const list of [this.#unsent, this.#returned])
       for (let held = list.newest; held !== undefined; held = held.older) {
-        if (held instanceof HeldCall) continue;
+        if (held instanceof HeldCall || (onlyReturned && !held.isReturned)) continue;
         held.done ??= deferred();
         return held.done.promise;
       }

@@ -35,8 +35,10 @@ export class HolderFinder {
     if (known === undefined) return undefined;
     const { node, pid } = known.holder;
     if (node === self) return this.#leases.isHeldHere(this.#key) ? pid : undefined;
-    // A node that has given up the job may stop before it could return a message.
-    if (this.#isStale || (job !== this.#job && job?.runsOn.includes(node) !== true)) return undefined;
+    if (this.#isStale) return undefined;
+    // A node that leaves, or has given up the job, may stop before it could return a message.
+    if (job?.runsOn.includes(node) !== true && (job !== this.#job || machine.isLeaving(node)))
+      return undefined;
     const ageMs = monotonicNow(clock) - known.atMs;
     if (ageMs >= SUSPECT_CACHE_MS && machine.isSuspect(node)) return undefined;
     return ageMs < this.#leases.settings.ttlMs && machine.isUp(node) ? pid : undefined;

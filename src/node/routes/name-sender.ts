@@ -6,7 +6,7 @@ import {
   TimeoutError,
 } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
@@ -29,7 +29,7 @@ import type { HolderFinder } from "./holder-finder.ts";
 import { HolderRoute } from "./route.ts";
 import type { JobDirectory, JobView, OutgoingCall, OutgoingSend, RoutedName, Transport } from "./types.ts";
 
-/** A backlog shrinks by this many messages per turn of the event loop. All at once, it could overflow the holder's mailbox. */
+/** A backlog shrinks by this many messages per turn of the event loop. All at once, it would stall the node. */
 const MESSAGES_PER_TURN = 1_000;
 /** A waiting sender looks for the holder this often, in case a change came without an event. */
 const RECHECK_MS = 500;
@@ -91,6 +91,13 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     return !this.#isBusy && (this.#route?.pendingCalls ?? 0) === 0;
   }
 
+  /** The node that may still return sends. */
+  get returningNode(): NodeId | undefined {
+    return this.#route?.hasCarriedSends === true && this.#route.state !== "closed"
+      ? this.#route.node
+      : undefined;
+  }
+
   get job(): JobView | undefined {
     return this.#context.jobs?.viewOf(this.name, this.name.isStrict);
   }
@@ -125,10 +132,10 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   }
 
   timeoutError(wait: WaitOptions): Error {
-    const { job } = this;
-    const callback = job?.stopping.length ? "stop" : job?.starting.length ? "start" : undefined;
     const subject = `singleton ${quote(this.name.name)}`;
-    const blockedBy = callback && `The callback ${callback} (${subject}) has not finished.`;
+    const blockedBy = this.job?.stopping.length
+      ? `The callback stop (${subject}) has not finished.`
+      : undefined;
     const hint = this.#awaitsJob ? ` It waited for a node to run the ${subject}.` : "";
     const ofLookup = this.#awaitsJob ? undefined : this.#finder?.timeoutError(wait);
     return ofLookup ?? new TimeoutError(formatOperation(wait), callerTimeoutMs(wait), [], hint, blockedBy);
@@ -147,6 +154,8 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     const pid = this.#knownHolder(job);
     if (pid === undefined || job?.stopping.includes(pid) === true) return undefined;
     const route = this.#route ?? this.#openRoute(pid);
+    // The backlog of a move goes on growing in the next holder's mailbox until its job has started.
+    if (route.mark.wasHeld && job?.isStarting !== true) route.mark = { route: route.id, wasHeld: false };
     return route.pid === pid && route.state === "open" ? route : undefined;
   }
 
@@ -157,7 +166,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   #holdSend(message: OutgoingSend, isReturned: boolean): void {
     const { budget } = this.#context;
-    const held = new HeldSend(message, this.#nowMs());
+    const held = new HeldSend(message, this.#nowMs(), isReturned);
     // Unlike `hasRoom`, this refuses an oversized message even if nothing is held.
     if (!budget.allows(budget.used + held.bytes))
       throw budget.error(
@@ -245,10 +254,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   #mustAwaitJob(pid: Pid | undefined): boolean {
     const { job } = this;
     if (job === undefined) return false;
-    const mustWait =
-      pid === undefined
-        ? job.hasCandidate
-        : job.stopping.includes(pid) || (this.#awaitsJob && job.starting.includes(pid));
+    const mustWait = pid === undefined ? job.hasCandidate : job.stopping.includes(pid);
     this.#awaitsJob ||= mustWait;
     if (mustWait) this.#awaited = pid ?? this.#awaited;
     return mustWait;
@@ -284,9 +290,10 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   #flush(route: HolderRoute, count: number): void {
     const { core, transport } = this.#context;
+    if (this.#awaitsJob || this.#awaited !== undefined) route.mark = { route: route.id, wasHeld: true };
     for (let sent = 0; sent < count && route.state === "open"; sent += 1) {
       const held = this.held.first;
-      if (held === undefined) return;
+      if (held === undefined) break;
       try {
         if (held instanceof HeldSend) {
           this.#removeSend(held);

@@ -2,7 +2,9 @@ import { LinkedList } from "../../kernel/collections/linked-list.ts";
 import { BusClosedError, NoLeasesError } from "../../kernel/errors/errors.ts";
 import { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
+import { countdown, waitAtMost } from "../../kernel/time/clock.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import { userMessages } from "../../wire/message-wire.ts";
 import { keyOf, type ScopedName } from "../strict/key.ts";
 import type { Leases } from "../strict/leases.ts";
 import { HeldSend } from "./held-messages.ts";
@@ -12,6 +14,9 @@ import type { JobDirectory, OutgoingSend, RoutedName } from "./types.ts";
 
 /** Beyond this many senders, the least recently used idle ones are evicted. A send that then comes back is counted as lost. */
 const MAX_SENDERS = 20_000;
+
+/** How long a stopping node waits for the holders' nodes to confirm that they will return nothing more. */
+const CONFIRM_STOP = { minMs: 1_000, roundTrips: 2 } as const;
 
 /** This node's senders: one for each strict name and singleton that it has recently sent to. */
 export class NameSenders {
@@ -96,9 +101,30 @@ export class NameSenders {
   untilSent(): Promise<unknown> | undefined {
     if (!this.holdsSends) return undefined;
     const { busy, jobs } = this.#context;
-    // A job's `start` or `stop` may await `flushed()`, while the messages to singletons wait for that callback.
-    const senders = [...busy].filter(({ job }) => job === undefined || jobs?.isChangingHere !== true);
+    // A job's `stop` may await `flushed()`, while the messages to singletons wait for that callback.
+    const senders = [...busy].filter(({ job }) => job === undefined || jobs?.isStoppingHere !== true);
     return Promise.all(senders.map(({ held }) => held.untilSent()));
+  }
+
+  /**
+   * Called when the node stops gracefully. A send that `flushed()` has confirmed may still come back. So the holders' nodes are told to
+   * forward such sends from now on, and those that have come back are sent again. Never rejects.
+   */
+  async finish(timeoutMs: number): Promise<void> {
+    const { busy, byRoute, core } = this.#context;
+    const leftMs = countdown(core.clock, timeoutMs);
+    const nodes = new Set([...byRoute.values()].flatMap(({ returningNode }) => returningNode ?? []));
+    const only = [...nodes].filter((node) => core.machine.isUp(node) && !core.machine.isSuspect(node));
+    for (const node of only) core.outbox.sendCallNotice(node, userMessages.encode({ kind: "senderStops" }));
+    if (timeoutMs <= 0) return;
+    const wait = { operation: "stop", timeoutMs: Math.min(timeoutMs, core.roundTrips.waitMs(CONFIRM_STOP)) };
+    try {
+      if (only.length > 0) await core.requests.submit(wait, (request) => ({ kind: "settle", request, only }));
+    } catch {
+      // A node that hangs returns nothing in time anyway.
+    }
+    const sent = [...busy].flatMap(({ held }) => held.untilSent(true) ?? []);
+    if (sent.length > 0) await waitAtMost(core.clock, Math.max(0, leftMs()), Promise.all(sent));
   }
 
   close(newError: () => BusClosedError): void {

@@ -17,6 +17,8 @@ import type { NameSenders } from "./name-senders.ts";
 const MAX_REFUSED_ROUTES = 50_000;
 const MAX_LEFT_NODES = 4_096;
 
+type RouteId = Pick<Origin, "node" | "route">;
+
 /** A call to the holder's node, which answers true once it has returned the route's messages. Earlier versions answer undefined. */
 export interface CloseRequest {
   readonly kind: "closeRoute";
@@ -88,6 +90,12 @@ export class RouteReceiver {
     return true;
   }
 
+  /** True if the message's sender can take it back now. */
+  canReturn({ origin }: Delivery): boolean {
+    const { machine } = this.#core;
+    return origin !== undefined && machine.isUp(origin.node) && !machine.isSuspect(origin.node);
+  }
+
   nodeLeft(node: NodeId): void {
     this.#leftNodes.add(node);
     evictOldest(this.#leftNodes, MAX_LEFT_NODES);
@@ -99,7 +107,7 @@ export class RouteReceiver {
     return strictKey === undefined || this.#leases?.isGrantedTo(process.pid, strictKey) === true;
   }
 
-  #refuseRoute(process: LocalProcess, { node, route }: Origin): void {
+  #refuseRoute(process: LocalProcess, { node, route }: RouteId): void {
     const key = keyOfOrigin({ node, route });
     if (this.#refused.has(key)) return;
     this.#refused.add(key);
@@ -131,7 +139,7 @@ export class RouteReceiver {
     const value = Value.encode(message, this.#core.message, "message");
     const span = trace?.context;
     if (node === self) this.#senders.takeBack(route, { value, from, span });
-    else if (machine.isUp(node)) {
+    else if (machine.isUp(node) && !this.#leftNodes.has(node)) {
       const returned = userMessages.encode({ kind: "returned", route, payload: value.bytes, from, span });
       outbox.checkRoom(USER, returned, node);
       outbox.sendTo(node, USER, returned);
@@ -148,6 +156,6 @@ export class RouteReceiver {
   }
 }
 
-function keyOfOrigin({ node, route }: Origin): string {
+function keyOfOrigin({ node, route }: RouteId): string {
   return `${route} ${node}`;
 }

@@ -1,4 +1,5 @@
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import type { RouteMark } from "../../wire/message-wire.ts";
 import { keyOf, type ScopedName } from "../strict/key.ts";
 
 /**
@@ -18,11 +19,15 @@ export class HolderRoute {
    * - `unconfirmed`: it has not, and this node no longer waits.
    */
   state: "open" | "closing" | "closed" | "unconfirmed" = "open";
+  /** Goes with the next message. */
+  mark: RouteMark;
+  hasCarriedSends = false;
   pendingCalls = 0;
   #onIdle: (() => void) | undefined;
 
   constructor(id: number, pid: Pid, holding: ScopedName | undefined) {
     this.id = id;
+    this.mark = { route: id, wasHeld: false };
     this.pid = pid;
     this.node = nodeOfPid(pid);
     this.holding = holding;

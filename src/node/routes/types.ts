@@ -37,18 +37,19 @@ export interface Transport {
 
 /** What a singleton's candidates have published. A new object replaces it after each change. */
 export interface JobView {
-  /** The processes that hold the name, but take no messages. */
-  readonly starting: readonly Pid[];
+  /** The processes that hold the name, but take no more messages. */
   readonly stopping: readonly Pid[];
+  /** The nodes on which the job starts or runs. */
   readonly runsOn: readonly NodeId[];
+  readonly isStarting: boolean;
   /** True if a candidate will start the job when the name is free. */
   readonly hasCandidate: boolean;
 }
 
 /** What the core needs to know about singletons, which are built on top of it. */
 export interface JobDirectory {
-  /** True while a job starts or stops on this node. */
-  readonly isChangingHere: boolean;
+  /** True while a job stops on this node. */
+  readonly isStoppingHere: boolean;
   /** Undefined if the name is not a singleton's. */
   viewOf(name: ScopedName, isStrict: boolean): JobView | undefined;
   /** Returns a function that ends the watch. */

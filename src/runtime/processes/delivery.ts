@@ -1,6 +1,7 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
+import type { RouteMark } from "../../wire/message-wire.ts";
 import { copyOf, isShared, type MessageTrace, type Payload } from "../../wire/payload.ts";
 import type { ReplyTo } from "../calls/reply.ts";
 
@@ -8,9 +9,8 @@ import type { ReplyTo } from "../calls/reply.ts";
 const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
 
 /** The route on which a message to a strict name or a singleton came. If the process will not handle it, it goes back there. */
-export interface Origin {
+export interface Origin extends RouteMark {
   readonly node: NodeId;
-  readonly route: number;
 }
 
 /** One message queued for the handler of one process, or for all group members on this node. */
@@ -77,6 +77,6 @@ export class Delivery {
   }
 }
 
-export function originOf(node: NodeId, route: number | undefined): Origin | undefined {
-  return route === undefined ? undefined : { node, route };
+export function originOf(node: NodeId, mark: RouteMark | undefined): Origin | undefined {
+  return mark && { node, route: mark.route, wasHeld: mark.wasHeld };
 }

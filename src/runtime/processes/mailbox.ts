@@ -28,6 +28,8 @@ interface Gap {
 /** The message queue of one process. It also accounts for the memory of queued messages and of those being handled. */
 export class Mailbox {
   readonly #capacity: number;
+  /** Room beyond `#capacity` for the backlog of a name that has moved here, until the queue is empty. */
+  #extraRoom = 0;
   length = 0;
   /** A message that found the mailbox empty, so that a process that keeps up needs no chunks. */
   #front: Delivery | undefined;
@@ -65,10 +67,10 @@ export class Mailbox {
 
   /** Returns the limit that this message would exceed, if any. */
   limitReached(
-    { bytes }: Delivery,
+    { bytes, origin }: Delivery,
     mailboxBytes: MemoryLimit,
   ): "mailbox" | "mailboxBytes" | "inboundBytes" | undefined {
-    if (this.length === this.#capacity) return "mailbox";
+    if (this.length >= this.#capacity + this.#extraRoom && origin?.wasHeld !== true) return "mailbox";
     if (!mailboxBytes.allows(this.queuedBytes + bytes) && this.queuedBytes > 0) return "mailboxBytes";
     // A process may hold at most twice the free memory. So any number of slow processes still leave room for those that keep up.
     const { used } = this.#inbound;
@@ -80,13 +82,16 @@ export class Mailbox {
   /** Queues a message. The caller must have checked `limitReached`. */
   push(delivery: Delivery): void {
     const { bytes } = delivery;
-    if (this.length === 0) this.#front = delivery;
-    else {
+    if (this.length === 0) {
+      this.#front = delivery;
+      this.#extraRoom = 0;
+    } else {
       const slot = (this.dequeuedCount + this.length) % CHUNK_SLOTS;
       const tail = slot === 0 || this.#tail === undefined ? this.#addChunk() : this.#tail;
       tail.slots[slot] = delivery;
     }
     this.length += 1;
+    if (delivery.origin?.wasHeld === true) this.#extraRoom += 1;
     if (delivery.reply !== undefined) this.calls += 1;
     this.queuedBytes += bytes;
     this.#heldBytes += bytes;

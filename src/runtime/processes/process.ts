@@ -157,6 +157,11 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     return true;
   }
 
+  hasMessage(matches: (delivery: Delivery) => boolean): boolean {
+    for (const delivery of this.#mailbox ?? []) if (delivery !== EXPIRED && matches(delivery)) return true;
+    return false;
+  }
+
   /** Takes the matching messages out of the mailbox, and returns them in order. */
   removeMessages(matches: (delivery: Delivery) => boolean): readonly Delivery[] {
     return this.#mailbox?.takeAll(matches) ?? [];

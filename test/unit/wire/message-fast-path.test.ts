@@ -27,8 +27,8 @@ test.each<[string, UserMessage]>([
   ["a traced call", { ...call, span: `00-${"a".repeat(32)}-${"b".repeat(16)}-01` }],
   ["a call that may be aborted", { ...call, isImpatient: true }],
   ["a call from an onStop hook", { ...call, isForOnStop: true }],
-  ["a call on a route", { ...call, route: 5 }],
-  ["an impatient call on a route", { ...call, route: 5, isImpatient: true }],
+  ["a call on a route", { ...call, route: { route: 5, wasHeld: true } }],
+  ["an impatient call on a route", { ...call, route: { route: 5, wasHeld: true }, isImpatient: true }],
 ])("the optimised and generic encoders produce the same bytes for a message: %s", (_, message) => {
   const bytes = userMessages.encode(message);
   expect(bytes).toEqual(withoutFastPath.encode(message));

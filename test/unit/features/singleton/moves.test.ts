@@ -20,7 +20,11 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
   const to = strict ? { strictName: "job" } : { name: "job" };
 
   /** Starts a job on the first node that records its messages. The others stand by. */
-  async function startJob(sim: Simulation, nodes: ClusterNode[], { stopMs = 300, handleMs = 0 } = {}) {
+  async function startJob(
+    sim: Simulation,
+    nodes: ClusterNode[],
+    { stopMs = 300, handleMs = 0, startMs = 0 } = {},
+  ) {
     const handled: unknown[] = [];
     const start = ({ signal }: Role<number>) => ({
       async handle(message: unknown) {
@@ -32,7 +36,9 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
     });
     const jobs: Singleton[] = [];
     for (const node of nodes) {
-      jobs.push(node.singleton("job", start, { strict }));
+      jobs.push(
+        node.singleton<number>("job", (role) => sim.sleep(startMs).then(() => start(role)), { strict }),
+      );
       await jobs.at(-1)?.ready();
       await sim.sleep(300);
     }
@@ -96,6 +102,38 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       c.singleton("job", () => ({ handle: (message) => void handled.push(message) }), { strict });
       await sent;
       expect([handled, failures]).toEqual([range(100), 1]);
+    }));
+
+  test("N1: a backlog may exceed the next holder's mailbox", () =>
+    run(
+      async (sim, [a, b, c]) => {
+        const { handled } = await startJob(sim, [a, b], { stopMs: 500, startMs: 500, handleMs: 1 });
+        await Promise.all([traffic(sim, c, 300, 5), a.drain()]);
+        expect(handled).toEqual(range(300));
+      },
+      { options: { limits: { mailbox: 20 } } },
+    ));
+
+  test("N1: a full mailbox takes no time from stop", () =>
+    run(async (sim, [a, b, c]) => {
+      const { handled } = await startJob(sim, [a, b], { stopMs: 7_000, handleMs: 100 });
+      for (const index of range(60)) c.send(to, index);
+      await sim.sleep(100);
+      const beganMs = sim.nowMs;
+      await a.drain({ deadlineMs: 10_000 });
+      expect(sim.nowMs - beganMs).toBeLessThan(8_000);
+      await sim.eventually(() => handled.length === 60);
+    }));
+
+  test("N1: a flushed send survives if its sender stops as the move begins", () =>
+    run(async (sim, [a, b, c]) => {
+      const { handled } = await startJob(sim, [a, b]);
+      await c.call(to, 0);
+      const drained = a.drain();
+      c.send(to, 1);
+      await c.flushed();
+      await Promise.all([c.stop(), drained, sim.sleep(1_000)]);
+      expect(handled).toEqual([0, 1]);
     }));
 
   test("N1: a hanging peer does not block a move", () =>

@@ -60,6 +60,26 @@ test("N3: sends reach the new holder of a strict name, though the former one is 
     expect(got).toEqual([1, 2, 3].map((message) => [message, from.pid]));
   }));
 
+test("N3: a send reaches the waiter that has just got a strict name from a draining node", () =>
+  run(async (sim, [a, b, c]) => {
+    const got: unknown[] = [];
+    await a.strictNames.register(
+      "x",
+      a.spawn(() => {}),
+    );
+    const next = b.strictNames.register(
+      "x",
+      b.spawn((message) => got.push(message)),
+      { wait: true },
+    );
+    await c.call(to, 0);
+    void a.drain();
+    await next;
+    c.send(to, 1);
+    await sim.sleep(200);
+    expect(got).toEqual([1]);
+  }, 20));
+
 test.each(["flushed", "drain"] as const)("N3: %s() waits for a send that waits for a lookup", (method) =>
   run(async (sim, [a, b]) => {
     const got: unknown[] = [];

@@ -17,7 +17,14 @@ export type NameEffect =
   | { readonly kind: "exit"; readonly pid: Pid; readonly reason: ExitReason }
   | { readonly kind: "notify"; readonly pid: Pid; readonly notice: Notice }
   | TableEffect<"nameEvent", NameEvent>
-  | { readonly kind: "resolve"; readonly clash: string; readonly resolver: number; readonly details: Clash }
+  | {
+      readonly kind: "resolve";
+      readonly clash: string;
+      readonly resolver: number;
+      /** The typed name whose resolver runs instead of `resolver`, if this node has one for it. */
+      readonly definition?: string | undefined;
+      readonly details: Clash;
+    }
   /** No registration uses this resolver any more. */
   | { readonly kind: "forgetResolver"; readonly resolver: number };
 

@@ -8,6 +8,7 @@ import {
   pid,
   stamp,
   text,
+  trailingFlag,
   tuple,
   type UnionOf,
   type Variants,
@@ -160,11 +161,22 @@ export const requestMessages = {
       scope: text,
       request: nat,
       command: oneOf({
-        register: [0, { name: text, pid, meta: value, takeover: flag }],
+        /** With `keepsMeta`, a process that already holds the name keeps its metadata. Nodes before 0.5.0 ignore it. */
+        register: [0, { name: text, pid, meta: value, takeover: flag, keepsMeta: trailingFlag }],
         update: [1, { name: text, id: nat, sequence: nat, meta: value }],
-        transfer: [2, { name: text, to: pid }],
+        /** `definition` identifies the typed name whose resolver the new holder gets. Nodes before 0.5.0 ignore it. */
+        transfer: [2, { name: text, to: pid, definition: optional(text) }],
         /** Second half of a transfer, sent by the node that gives the name away. */
-        adopt: [3, { name: text, pid, meta: value, from: tuple({ owner: nodeId, id: nat }) }],
+        adopt: [
+          3,
+          {
+            name: text,
+            pid,
+            meta: value,
+            from: tuple({ owner: nodeId, id: nat }),
+            definition: optional(text),
+          },
+        ],
         unregister: [4, { name: text, pid: optional(pid) }],
       }),
     },

@@ -88,10 +88,10 @@ export class NameMachine {
     this.#owner = new Owner(
       context,
       this.#claimer,
-      (to, { name, meta, owner, id }, done) =>
+      (to, { name, meta, owner, id }, done, definition) =>
         this.#remoteCommands.request(
           nodeOfPid(to),
-          { kind: "adopt", name, pid: to, meta, from: { owner, id } },
+          { kind: "adopt", name, pid: to, meta, from: { owner, id }, definition },
           context.nowMs,
           done,
         ),

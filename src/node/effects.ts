@@ -106,12 +106,15 @@ export class Effects {
     }
   }
 
-  #resolve({ clash, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
+  #resolve({ clash, definition, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { machineDriver, resolvers, runQueue } = this.#options.core;
     machineDriver.whenIdle(() =>
       runQueue.runTask(() =>
-        resolvers.run(resolver, details, (outcome) =>
-          machineDriver.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+        resolvers.run(
+          resolver,
+          details,
+          (outcome) => machineDriver.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
+          definition,
         ),
       ),
     );

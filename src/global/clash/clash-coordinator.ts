@@ -313,6 +313,7 @@ export class ClashCoordinator {
       kind: "resolve",
       clash: decision.clash,
       resolver: this.#owner.resolverOf(decision.name) || this.#scopeResolver(),
+      definition: this.#owner.definitionOf(decision.name),
       details: { name: decision.name, scope: this.#context.log.scope, contenders },
     });
   }

@@ -12,7 +12,7 @@ import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import { hasTimedOutOn, isOverdue, type NameContext } from "../context.ts";
 import type { Command, Outcome } from "../messages.ts";
-import { type NameEntry, pidOf, toRegistration } from "../table/name-entry.ts";
+import { type NameEntry, pidOf, sameRegistration, toRegistration } from "../table/name-entry.ts";
 import { isTombstone } from "../table/name-ops.ts";
 import type { NameAnswer } from "../types.ts";
 import type { Owner } from "./owner.ts";
@@ -29,6 +29,8 @@ export type NameCommand =
       readonly meta: Value;
       /** Take the name from its current holder. */
       readonly takeover: boolean;
+      /** If the process already holds the name, leave the metadata as it is. */
+      readonly keepsMeta?: boolean;
       /** Id of the registration's resolver, or 0 for the scope's resolver. Applies only to a local process. */
       readonly resolver: number;
     }
@@ -40,7 +42,14 @@ export type NameCommand =
       readonly revision: string;
       readonly meta: Value;
     }
-  | { readonly kind: "transfer"; readonly request: number; readonly name: string; readonly to: Pid }
+  | {
+      readonly kind: "transfer";
+      readonly request: number;
+      readonly name: string;
+      readonly to: Pid;
+      /** Identifies the typed name whose resolver the new holder gets. */
+      readonly definition?: string | undefined;
+    }
   | {
       readonly kind: "unregister";
       readonly request: number;
@@ -63,6 +72,8 @@ class PendingCommand {
     readonly owner: NodeId,
     readonly tries: number,
     readonly sinceMs: number,
+    /** The holder for which the command was sent. A registration has none. */
+    readonly holder: NameEntry | undefined,
   ) {}
 }
 
@@ -108,17 +119,17 @@ export class LocalCommands {
     const { request, name } = command;
     switch (command.kind) {
       case "register": {
-        const { pid, meta, takeover, resolver } = command;
+        const { pid, meta, takeover, keepsMeta = false, resolver } = command;
         const { node } = this.#context;
         const owner = node.isAlive(pid) ? node.self : nodeOfPid(pid);
-        this.#start(request, owner, { kind: "register", name, pid, meta, takeover }, resolver);
+        this.#start(request, owner, { kind: "register", name, pid, meta, takeover, keepsMeta }, resolver);
         return;
       }
       case "updateName":
         this.#update(request, name, command.revision, command.meta);
         return;
       case "transfer":
-        this.#transfer(request, name, command.to);
+        this.#transfer(request, name, command.to, command.definition);
         return;
       case "unregister":
         this.#unregister(request, name, command.pid);
@@ -141,10 +152,10 @@ export class LocalCommands {
     }
   }
 
-  #transfer(request: number, name: string, to: Pid): void {
+  #transfer(request: number, name: string, to: Pid, definition: string | undefined): void {
     const holder = this.#context.table.holder(name);
     if (holder === undefined) this.#answer(request, { kind: "error", error: new NoSuchNameError(name) });
-    else this.#start(request, holder.owner, { kind: "transfer", name, to }, 0);
+    else this.#start(request, holder.owner, { kind: "transfer", name, to, definition }, 0);
   }
 
   #unregister(request: number, name: string, pid: Pid | undefined): void {
@@ -194,7 +205,8 @@ export class LocalCommands {
   }
 
   #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
-    const pending = new PendingCommand(request, command, owner, tries, this.#context.nowMs);
+    const holder = command.kind === "register" ? undefined : this.#context.table.holder(command.name);
+    const pending = new PendingCommand(request, command, owner, tries, this.#context.nowMs, holder);
     this.#pending.set(request, pending);
     const done = (outcome: Outcome) => {
       if (this.#pending.get(request) !== pending) return;
@@ -240,15 +252,9 @@ export class LocalCommands {
         if (!outcome.value && this.#redirect(request, pending)) return;
         this.#answer(request, { kind: "flag", value: outcome.value });
         return;
-      case "conflict": {
-        if (!this.#applied(pending.owner, outcome.position)) return;
-        const now = this.#context.table.whereis(command.name);
-        this.#answer(
-          request,
-          now === undefined ? noSuchName(command.name) : { kind: "conflict", registration: now },
-        );
+      case "conflict":
+        if (this.#applied(pending.owner, outcome.position)) this.#answerConflict(request, command.name);
         return;
-      }
       case "taken": {
         const holder = outcome.holder ?? this.#context.table.whereis(command.name)?.pid;
         this.#answer(
@@ -260,7 +266,10 @@ export class LocalCommands {
         return;
       }
       case "noSuchName":
-        if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
+        // Only the owner's log says whether the name is free or has moved. The reply comes first if a part of that log was lost.
+        if (this.#showsSameHolder(pending)) return;
+        if (command.kind === "update") this.#answerConflict(request, command.name);
+        else if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
         return;
       case "noSuchProcess": {
         const pid = targetOf(command);
@@ -293,17 +302,23 @@ export class LocalCommands {
     }
   }
 
-  /** Redirects the command if the name has moved to another node since it was sent. Returns true if it did. */
+  /** Makes the caller compute its update again, from the current registration. */
+  #answerConflict(request: number, name: string): void {
+    const registration = this.#context.table.whereis(name);
+    this.#answer(request, registration === undefined ? noSuchName(name) : { kind: "conflict", registration });
+  }
+
+  #showsSameHolder({ command, holder }: PendingCommand): boolean {
+    const now = this.#context.table.holder(command.name);
+    return now !== undefined && holder !== undefined && sameRegistration(now, holder);
+  }
+
+  /** Redirects the command if the name has moved since it was sent. Returns true if it did. */
   #redirect(request: number, pending: PendingCommand): boolean {
     const holder = this.#context.table.holder(pending.command.name);
-    if (holder === undefined || holder.owner === pending.owner || pending.tries >= MAX_REDIRECTS)
+    if (holder === undefined || this.#showsSameHolder(pending) || pending.tries >= MAX_REDIRECTS)
       return false;
-    if (
-      pending.command.kind === "register" ||
-      pending.command.kind === "adopt" ||
-      pending.command.kind === "update"
-    )
-      return false;
+    if (pending.command.kind === "register") return false;
     if (pending.command.kind === "unregister" && pending.command.pid !== undefined) return false;
     this.#waiting.delete(request);
     this.#start(request, holder.owner, pending.command, 0, pending.tries + 1);
@@ -328,8 +343,10 @@ export class LocalCommands {
       pending.wasParked = true;
       return;
     }
-    const { command } = pending;
-    const pid = targetOf(command);
+    const { command, holder } = pending;
+    // An update that was written just before the name moved has succeeded.
+    const hasMoved = !isLive && holder !== undefined && this.#context.table.holder(name) !== undefined;
+    const pid = targetOf(command) ?? (hasMoved ? pidOf(holder) : undefined);
     if (isLive) this.#answer(request, { kind: "registration", registration: toRegistration(entry, pid) });
     else if (pid === undefined) this.#answer(request, noSuchName(name));
     else {

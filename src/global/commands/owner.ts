@@ -1,7 +1,7 @@
 import { EMPTY } from "../../kernel/collections/appended.ts";
 import { HashTable } from "../../kernel/collections/hash-table.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
-import { nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { SHARD_SCOPE } from "../../kernel/internal-symbols.ts";
 import { copyString } from "../../kernel/validation/text.ts";
 import { Value } from "../../kernel/values/value.ts";
@@ -31,7 +31,7 @@ import type { Notice } from "../types.ts";
 import { type Task, type TaskQueue, targetOf } from "./task.ts";
 
 /** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
-type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void) => () => void;
+type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void, definition?: string) => () => void;
 
 /** Executes commands on this node's own name entries. No other class writes them. */
 export class Owner {
@@ -42,6 +42,14 @@ export class Owner {
   readonly #queues = new HashTable<string, TaskQueue>();
   /** Resolver id of each name that was registered with its own resolver. */
   readonly #resolvers = new HashTable<string, number>();
+  /** The definition of each name that arrived by the `transfer` of a typed handle. */
+  readonly #definitions = new HashTable<string, string>();
+  /**
+   * Transferred names whose new entry has not arrived yet, with its place in its node's log. Their queues wait for it:
+   *
+   * 1. n2 adopts a name from n1. 2. n1 gets the reply, but the log entry is lost. 3. An update of n1's old entry would be lost too.
+   */
+  readonly #givenAway = new Map<string, { readonly node: NodeId; readonly position: number }>();
   /** How often each name was registered again by its holder. Those callers rely on the registration too. */
   readonly #repeatCounts = new HashTable<string, number>();
   /** Names for which this node has a tombstone. */
@@ -75,6 +83,10 @@ export class Owner {
 
   resolverOf(name: string): number {
     return this.#resolvers.get(name) ?? 0;
+  }
+
+  definitionOf(name: string): string | undefined {
+    return this.#definitions.get(name);
   }
 
   execute(command: Command, resolver: number, done: (outcome: Outcome) => void): Task {
@@ -158,6 +170,8 @@ export class Owner {
     const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
     const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
     this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);
+    if ("definition" in command && command.definition !== undefined)
+      this.#definitions.set(command.name, command.definition);
     this.#finish(task, { kind: "registered", id, position: id }, true);
     return true;
   }
@@ -183,11 +197,13 @@ export class Owner {
     } else if (this.#tombstones.has(name)) {
       this.#sweep(name);
     }
+    if (this.#givenAway.size > 0) this.#resumeQueue(name);
   }
 
-  /** Drops the tombstones that have nothing left to supersede, because logs advanced or nodes went down. */
+  /** Drops the tombstones that have nothing left to supersede, and resumes queues, because logs advanced or nodes went down. */
   sweep(): void {
     for (const name of this.#tombstones) this.#sweep(name);
+    for (const name of this.#givenAway.keys()) this.#resumeQueue(name);
   }
 
   /** Commits a verdict that keeps this registration. It now supersedes the losers and everything they superseded. */
@@ -272,14 +288,11 @@ export class Owner {
     if (!this.#context.node.isAlive(command.pid)) {
       this.#finish(task, { kind: "noSuchProcess" });
     } else if (entry !== undefined && entry.serial === serialOfPid(command.pid)) {
-      if (this.#refuseIfFull(task, command.meta)) return;
+      const meta = command.keepsMeta ? entry.meta : command.meta;
+      if (this.#refuseIfFull(task, meta)) return;
       if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);
       this.#repeatCounts.set(command.name, (this.#repeatCounts.get(command.name) ?? 0) + 1);
-      this.#finish(
-        task,
-        { kind: "registered", id: entry.id, position: this.#rewrite(entry, command.meta) },
-        true,
-      );
+      this.#finish(task, { kind: "registered", id: entry.id, position: this.#rewrite(entry, meta) }, true);
     } else if (entry !== undefined && !command.takeover) {
       this.#finish(task, { kind: "taken", holder: pidOf(entry) });
     } else if (!this.#refuseIfFull(task, command.meta)) {
@@ -313,14 +326,28 @@ export class Owner {
     } else if (!this.#context.log.follows(node)) {
       this.#finish(task, { kind: "nodeDown", node, leaving: undefined });
     } else {
-      task.cancel = this.#adopt(command.to, entry, (outcome) => {
+      const done = (outcome: Outcome) => {
         const moved = outcome.kind === "registered";
+        if (moved && this.#context.log.positionOf(node) < outcome.position)
+          this.#givenAway.set(command.name, { node, position: outcome.position });
         this.#finish(
           task,
           moved ? { kind: "elsewhere", owner: node, id: outcome.id, position: outcome.position } : outcome,
         );
-      });
+      };
+      task.cancel = this.#adopt(command.to, entry, done, command.definition);
     }
+  }
+
+  /** Resumes the queue of a transferred name, if the new entry has arrived or its node is down. */
+  #resumeQueue(name: string): void {
+    const { log } = this.#context;
+    const awaited = this.#givenAway.get(name);
+    if (awaited === undefined) return;
+    if (log.follows(awaited.node) && log.positionOf(awaited.node) < awaited.position) return;
+    this.#givenAway.delete(name);
+    const queue = this.#queues.get(name);
+    if (queue !== undefined) this.#drainQueue(name, queue);
   }
 
   #claim(task: Task, name: string, pid: Pid, takeover: boolean, expect: EntryRef | undefined): void {
@@ -463,6 +490,7 @@ export class Owner {
   #drainQueue(name: string, queue: TaskQueue): void {
     queue.draining = true;
     for (let task = queue.tasks[0]; task?.started === false; task = queue.tasks[0]) {
+      if (this.#givenAway.size > 0 && this.#givenAway.has(name)) break;
       task.started = true;
       this.#run(task);
     }
@@ -472,6 +500,7 @@ export class Owner {
 
   #setResolver(name: string, resolver: number): void {
     if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);
+    if (this.#definitions.size > 0) this.#definitions.delete(name);
     const former = this.#resolvers.get(name) ?? 0;
     if (former === resolver) return;
     this.#forgetResolver(former);

@@ -60,7 +60,7 @@ export class ScopeNames implements Names {
   }
 
   of<Handle>(definition: unknown): Handle {
-    return namesHandle(this.#core, this.#scope, this, definition) as Handle;
+    return namesHandle(this.#core, this.#scope, this, this.#transfer.bind(this), definition) as Handle;
   }
 
   register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
@@ -116,6 +116,15 @@ export class ScopeNames implements Names {
   }
 
   transfer(name: string, target: PidLike, options?: WaitingOptions): Promise<Registration> {
+    return this.#transfer(name, target, options);
+  }
+
+  #transfer(
+    name: string,
+    target: PidLike,
+    options?: WaitingOptions,
+    definition?: string,
+  ): Promise<Registration> {
     const { requests, self } = this.#core;
     const scope = this.#scope;
     const begin = (wait: WaitOptions) => {
@@ -123,7 +132,7 @@ export class ScopeNames implements Names {
       if (nodeOfPid(to) === self) this.#core.checkAcceptsWork();
       return (
         requests.rejectIfFull(wait) ??
-        requests.submit(wait, (request) => ({ kind: "transfer", request, scope, name, to }))
+        requests.submit(wait, (request) => ({ kind: "transfer", request, scope, name, to, definition }))
       );
     };
     return this.#run("transfer", name, options, begin, expectRegistration);
@@ -211,6 +220,7 @@ export class ScopeNames implements Names {
     options: ResolvedRegisterOptions | undefined,
     wait: WaitOptions,
     encoded?: Value,
+    keepsMeta = false,
   ) {
     const { machineDriver, requests, resolvers } = this.#core;
     const pid = toPid(target);
@@ -229,6 +239,7 @@ export class ScopeNames implements Names {
       pid,
       meta,
       takeover,
+      keepsMeta,
       resolver,
     }));
     // If the machine still refers to this resolver, the default resolver is used instead.
@@ -261,7 +272,8 @@ export class ScopeNames implements Names {
         this.#retries += retry;
         try {
           this.#core.checkOpen();
-          return await this.#claim(name, target, options, left(), meta).then(expectRegistration);
+          // If a retry finds that the process holds the name, it was given the name, together with its metadata.
+          return await this.#claim(name, target, options, left(), meta, retry > 0).then(expectRegistration);
         } catch (error) {
           if (!(error instanceof NameTakenError)) throw error;
         } finally {
@@ -275,8 +287,9 @@ export class ScopeNames implements Names {
   }
 
   async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
-    // If this node knows no holder, the release event may already have been emitted, so retry soon.
-    const retryMs = this.#reader.whereis(name) === undefined ? QUICK_RETRY_MS : RETRY_MS;
+    // If this node knows no other holder, the release event may already have been emitted, so retry soon.
+    const holder = this.#reader.whereis(name)?.pid;
+    const retryMs = holder === undefined || holder === toPid(target) ? QUICK_RETRY_MS : RETRY_MS;
     const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, retryMs) };
     const until = this.streams.add(name, () => new NameFreeWait(this.#core, this.streams, name, free));
     until.chargeBytes(memoryOfRequest(name, meta));

@@ -1,4 +1,5 @@
 import type { ResolverOutcome } from "../../global/clash/clash-coordinator.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { Logger } from "../../kernel/logging/logger.ts";
@@ -15,6 +16,9 @@ const EXPECTED_VERDICT =
   "{ keep, losers, meta? }, where keep is the pid of a contender and losers " +
   '"exit" or "notify", or { keep: "none", notify }, where notify is true or false';
 
+/** Handles are never closed, and a program may make a definition for each name. */
+const MAX_DEFINITIONS = 10_000;
+
 interface ResolverTableOptions {
   readonly callbacks: Callbacks;
   readonly resolverMs: number;
@@ -29,6 +33,7 @@ export class ResolverTable {
   defaultScopeRef: ResolverRef = 0;
   readonly #options: ResolverTableOptions;
   readonly #byRef = new Map<ResolverRef, Resolver>();
+  readonly #byDefinition = new Map<string, Resolver>();
   #lastRef: ResolverRef = 0;
 
   constructor(options: ResolverTableOptions) {
@@ -39,6 +44,12 @@ export class ResolverTable {
     this.#lastRef += 1;
     this.#byRef.set(this.#lastRef, resolver);
     return this.#lastRef;
+  }
+
+  /** Remembers the resolver of a typed name, for the registrations that its handles transfer to this node. */
+  define(scope: string, definition: string, resolver: Resolver): void {
+    this.#byDefinition.set(definitionKey(scope, definition), resolver);
+    evictOldest(this.#byDefinition, MAX_DEFINITIONS);
   }
 
   get(ref: ResolverRef): Resolver {
@@ -57,9 +68,17 @@ export class ResolverTable {
    * Runs a resolver, or the default resolver if `ref` is no longer known. Never throws.
    *
    * @param onOutcome called once; synchronously if the resolver is synchronous
+   * @param definition a typed name whose resolver takes precedence, if this node knows it
    */
-  run(ref: ResolverRef, clash: Clash, onOutcome: (outcome: ResolverOutcome) => void): void {
-    const resolver = this.get(ref);
+  run(
+    ref: ResolverRef,
+    clash: Clash,
+    onOutcome: (outcome: ResolverOutcome) => void,
+    definition?: string,
+  ): void {
+    const defined =
+      definition === undefined ? undefined : this.#byDefinition.get(definitionKey(clash.scope, definition));
+    const resolver = defined ?? this.get(ref);
     const onVerdict = (verdict: unknown): void => onOutcome(this.#parseVerdict(verdict, clash));
     const fail = (error: unknown): void => onOutcome(this.#failed(clash, error));
     const { name, scope } = clash;
@@ -101,6 +120,10 @@ export class ResolverTable {
     this.#options.logger.error({ name, scope, error }, "A resolver failed. keepOldest decides instead.");
     return { kind: "failed" };
   }
+}
+
+function definitionKey(scope: string, definition: string): string {
+  return `${scope.length}:${scope}${definition}`;
 }
 
 /** Copies a contender. If `meta` is a getter it stays a getter, because such metadata is decoded again for each reader. */

@@ -74,6 +74,19 @@ describe("on three OS processes and a real nats-server", () => {
     }
   });
 
+  test("updates from all nodes succeed and are kept while a name is transferred (guarantee N5)", async () => {
+    await a.node.register("moving", await a.node.spawn(), { meta: 0 });
+    await a.node.settled();
+    for (const to of [b, c, a, c, b, a]) {
+      const pid = await to.node.spawn();
+      await Promise.all([
+        a.node.transfer("moving", pid),
+        ...[a, b, c].map(({ node }) => node.update("moving", { add: 1 })),
+      ]);
+    }
+    expect(await b.node.update("moving", { add: 1 })).toMatchObject({ meta: 19, node: cluster.id(a) });
+  });
+
   test("a registration soon becomes visible on every connected node (guarantee A2)", async () => {
     const pid = await a.node.spawn();
     await a.node.register("soon", pid);

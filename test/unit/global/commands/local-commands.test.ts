@@ -85,12 +85,27 @@ test("the error of a refused name transfer identifies the name's current holder"
 
 test.each([
   ["released", drop("x")],
-  ["registered anew", put("x", { serial: 5 })],
   ["replaced by a tombstone", put("x", { id: 1, serial: 0 })],
 ])("a metadata update fails if the name was %s before the reply arrived", (_label, operation) => {
   const { recorded, reply } = submitted("update");
   recorded.apply(a, 3, operation);
   expect(reply({ kind: "registered", id: 1, position: 2 })).toMatchObject([NO_SUCH_NAME]);
+});
+
+test("a metadata update succeeds if it was written before the name moved", () => {
+  const { recorded, reply } = submitted("update");
+  recorded.apply(a, 3, put("x", { serial: 5 }));
+  expect(reply({ kind: "registered", id: 1, position: 2 })).toMatchObject([
+    { registration: { pid: holder, meta: 7 } },
+  ]);
+});
+
+test("an update that finds no entry waits for the owner's log, and then reports the new holder", () => {
+  const { recorded, reply, review } = submitted("update");
+  expect(reply({ kind: "noSuchName" })).toEqual([]);
+  recorded.apply(a, 2, drop("x"));
+  recorded.apply(b, 1, put("x", { serial: 2 }));
+  expect(review()).toMatchObject([{ kind: "conflict", registration: { pid } }]);
 });
 
 test("a name transfer returns the new registration even if that has already ended", () => {
@@ -112,7 +127,6 @@ test("unregister does not wait for the log of a node that has gone down", () => 
 test.each([
   ["transfer", 17],
   ["unregister", 17],
-  ["update", 1],
 ] as const)("a call to %s a name gives up if the name keeps moving between nodes", (command, requests) => {
   const { context, recorded, reply, request, retained } = submitted(command);
   for (let move = 1; move < 40 && context.effects.length === 0; move += 1) {

@@ -11,8 +11,22 @@ const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 const [pid, other, remote] = [makePid(self, 1), makePid(self, 2), makePid(a, 7)];
 const TAKEN: Superseded = { owner: b, id: 3, how: "takenOver" };
 const SETTLED = { contenders: [], winner: undefined, losers: "none" } as const;
-const REGISTER = { kind: "register", name: "x", pid, meta: metaOf(1), takeover: false } as const;
-const ADOPT = { kind: "adopt", name: "x", pid: other, meta: metaOf(2), from: { owner: a, id: 4 } } as const;
+const REGISTER = {
+  kind: "register",
+  name: "x",
+  pid,
+  meta: metaOf(1),
+  takeover: false,
+  keepsMeta: false,
+} as const;
+const ADOPT = {
+  kind: "adopt",
+  name: "x",
+  pid: other,
+  meta: metaOf(2),
+  from: { owner: a, id: 4 },
+  definition: undefined,
+} as const;
 
 /** Returns an owner whose claims stay open until the test ends them. */
 function setUp() {
@@ -169,7 +183,7 @@ test.each([
   hold();
   run({ ...REGISTER, meta: metaOf(2) });
   run({ kind: "update", name: "x", ...based, meta: metaOf(3) });
-  run({ kind: "transfer", name: "x", to: pid });
+  run({ kind: "transfer", name: "x", to: pid, definition: undefined });
   expect(outcomes.slice(2)).toEqual([
     { kind: "conflict", position: 2 },
     { kind: "registered", id: 1, position: 2 },
@@ -206,7 +220,7 @@ test("registering a name again without a resolver keeps its resolver", () => {
 test("an incoming transfer does not wait behind an outgoing transfer of the same name", () => {
   const { claimer, hold, owner, run } = setUp();
   hold();
-  run({ kind: "transfer", name: "x", to: remote });
+  run({ kind: "transfer", name: "x", to: remote, definition: undefined });
   const incoming = run(ADOPT);
   expect(claimer.begin.mock.lastCall).toEqual([incoming, "x", true, ADOPT.from, 0]);
   owner.cancel(incoming);
@@ -222,10 +236,31 @@ test.each<[Outcome, Outcome]>([
 ])("a name transfer returns the target node's result to the caller (result: $kind)", (reply, expected) => {
   const { adopt, cancelAdopt, hold, outcomes, owner, run } = setUp();
   hold();
-  const task = run({ kind: "transfer", name: "x", to: remote });
+  const task = run({ kind: "transfer", name: "x", to: remote, definition: undefined });
   adopt.mock.lastCall?.[2](reply);
   owner.cancel(task);
   expect([outcomes.at(-1), owner.size, cancelAdopt.mock.calls]).toEqual([expected, 0, []]);
+});
+
+test.each([
+  ["the new entry arrives", "noSuchName"],
+  ["the new holder's node is down", "registered"],
+])("an update behind a transfer waits until %s", (_until, kind) => {
+  const { adopt, context, hold, outcomes, owner, run } = setUp();
+  hold();
+  run({ kind: "transfer", name: "x", to: remote, definition: undefined });
+  run({ kind: "update", name: "x", id: 1, sequence: 1, meta: metaOf(2) });
+  adopt.mock.lastCall?.[2]({ kind: "registered", id: 1, position: 1 });
+  owner.sweep();
+  expect(outcomes.at(-1)?.kind).toBe("elsewhere");
+  if (kind === "noSuchName") {
+    context.recorded.apply(a, 1, put("x", { supersedes: [{ owner: self, id: 1, how: "takenOver" }] }));
+    owner.nameTouched("x");
+  } else {
+    Object.assign(context.log, { follows: () => false });
+    owner.sweep();
+  }
+  expect([outcomes.at(-1)?.kind, owner.size]).toEqual([kind, 0]);
 });
 
 test("a refused name transfer is not retried, even if the refusal does not say who holds the name", () => {

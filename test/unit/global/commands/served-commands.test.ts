@@ -10,7 +10,14 @@ import { FakeNameContext } from "../fake-name-context.ts";
 
 const [self, a] = [nodeNamed("s"), nodeNamed("a")];
 const meta = metaOf("meta");
-const REGISTER = { kind: "register", name: "name", pid: makePid(self, 1), meta, takeover: false } as const;
+const REGISTER = {
+  kind: "register",
+  name: "name",
+  pid: makePid(self, 1),
+  meta,
+  takeover: false,
+  keepsMeta: false,
+} as const;
 const REGISTERED = { kind: "registered", id: 7, position: 7 } as const;
 
 function setUp() {

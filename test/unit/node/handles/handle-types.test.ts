@@ -8,8 +8,12 @@ import {
   keepBy,
   keepNewest,
   type Monitor,
+  type NamesHandle,
   type Pid,
+  type Protocol,
+  type RegistryDefinition,
   type Resolver,
+  type WithoutKey,
 } from "../../../../src/index.ts";
 
 /* The compiler checks this file when the project is type-checked. The functions below never run. */
@@ -50,6 +54,54 @@ test("handles give the types of their definition", () => {
   });
 });
 
+test("a union of protocols gives each message its own answer", () => {
+  type Room = ({ message: { kind: "join" }; answer: number } | { message: "board"; answer: string[] }) & {
+    meta: { site: string };
+  };
+  void (async (node: ClusterNode, either: Room["message"]) => {
+    const [Rooms, Lobby] = [defineNames<Room>("room"), defineName<Room>("lobby")];
+    const rooms = node.names.of(Rooms);
+    const group = node.groups.of(defineGroup<Room>("all"));
+    const boards = [
+      await rooms.call("7", "board"),
+      await node.names.of(Lobby).call("board"),
+      await node.strictNames.of(Rooms).call("7", "board"),
+      await node.strictNames.of(Lobby).call("board"),
+      ...(await node.groups.of(defineGroups<Room>("floor")).multicall("1", "board")).replies.map(
+        ({ value }) => value,
+      ),
+      ...(await group.multicall("board")).replies.map(({ value }) => value),
+    ];
+    expectTypeOf(boards).toEqualTypeOf<string[][]>();
+    expectTypeOf(await rooms.call("7", { kind: "join" })).toEqualTypeOf<number>();
+    expectTypeOf(await rooms.call("7", either)).toEqualTypeOf<number | string[]>();
+    expectTypeOf(group.pick()?.meta.site).toEqualTypeOf<string | undefined>();
+    expectTypeOf(group.count()).toEqualTypeOf<number>();
+    await rooms.register(
+      "7",
+      node.spawn((message: Room["message"]) => (message === "board" ? ["x"] : 1)),
+      { meta },
+    );
+    // @ts-expect-error excess property
+    await rooms.call("7", { kind: "join", extra: 1 });
+  });
+});
+
+test("generic code can use handles and name their types", () => {
+  void (<P extends Protocol>(
+    node: ClusterNode,
+    family: RegistryDefinition<"names", P>,
+    single: RegistryDefinition<"name", P>,
+    message: P["message"],
+  ) => {
+    node.names.of(family) satisfies NamesHandle<P>;
+    node.names.of(single) satisfies WithoutKey<NamesHandle<P>>;
+    node.names.of(family).call("7", message) satisfies Promise<P["answer"]>;
+    node.names.of(single).call(message) satisfies Promise<P["answer"]>;
+    expectTypeOf(node.names.of(Devices)).toEqualTypeOf<NamesHandle<Device>>();
+  });
+});
+
 test("mistakes with handles do not compile", () => {
   void (async (node: ClusterNode, pid: Pid, byAge: Resolver<{ age: number }>) => {
     const devices = node.names.of(Devices);
@@ -65,6 +117,10 @@ test("mistakes with handles do not compile", () => {
     node.groups.of(Sites).join("oslo", answersText, { meta });
     // @ts-expect-error the resolver needs other metadata
     await devices.register("7", pid, { meta, resolve: byAge });
+    // @ts-expect-error the new holder does not handle every message
+    await devices.transfer("7", onlyPings);
+    // @ts-expect-error a single name has no count
+    node.names.of(defineName("one")).count;
     // @ts-expect-error misspelt member
     defineNames<{ message: string; anwser: number }>("typo");
     // @ts-expect-error groups are not names

@@ -98,6 +98,40 @@ describe("typed handles", () => {
       expect(event.key).toBe("newest");
     }));
 
+  test("only a handle's transfer gives the definition's resolver to the new holder", () =>
+    onThreeNodes(async ([a, b, c], sim) => {
+      const [devices, far] = [a.names.of(Devices), c.names.of(Devices)];
+      const keys = ["local", "remote", "plain", "unused"];
+      for (const key of keys) await far.register(key, echo(c), { meta: 1 });
+      await c.settled();
+      expect(await devices.transfer("remote", echo(a))).toMatchObject({ key: "remote", meta: 1 });
+      await a.names.transfer("device:local", echo(a));
+      await devices.transfer("local", echo(a));
+      await devices.transfer("plain", echo(a));
+      await a.names.transfer("device:plain", echo(a));
+      await devices.transfer("unused", echo(b));
+      sim.partition([a, b], [c]);
+      await sim.sleep(15_000);
+      for (const key of keys) await far.register(key, echo(c));
+      sim.heal();
+      await sim.settle();
+      expect(keys.map((key) => devices.whereis(key)?.node)).toEqual([c.id, c.id, a.id, b.id]);
+    }));
+
+  test("handles count names and members, and pick a member", () =>
+    onThreeNodes(async ([a, b]) => {
+      const [devices, sites, member] = [a.names.of(Devices), a.groups.of(Sites), echo(a)];
+      for (const name of ["device:1", "device:2", "devices"]) await a.names.register(name, member);
+      expect([devices.count(), devices.count({ node: b.id })]).toEqual([2, 0]);
+      expect(() => devices.count("1" as never)).toThrow(InvalidArgumentError);
+      expect(a.names.of(defineName("devices"))).not.toHaveProperty("count");
+      sites.join("oslo", member, { meta: 3 });
+      expect([sites.count("oslo"), sites.count("oslo", { node: b.id })]).toEqual([1, 0]);
+      expect([sites.pick("oslo")?.meta, sites.pick("rome")]).toEqual([3, undefined]);
+      const oslo = a.groups.of(defineGroup("site:oslo"));
+      expect([oslo.count(), oslo.pick({ hash: "x" })?.pid]).toEqual([1, member.pid]);
+    }));
+
   test("closing a handle's watch ends a pending read", () =>
     onThreeNodes(async ([a]) => {
       const watch = a.names.of(Devices).watch();

@@ -11,4 +11,11 @@ export const RELEASE = "dcd1c72";
  * Accept one only if no working program can notice it, or if it corrects a wrong result. An entry that no longer occurs, or has
  * no reason, fails the run.
  */
-export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {};
+export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "test/unit/global/commands/local-commands.test.ts": {
+    "a metadata update fails if the name was registered anew before the reply arrived":
+      "The update was written, and the name has a holder. NoSuchNameError was a wrong result (N5).",
+    "a call to update a name gives up if the name keeps moving between nodes":
+      "The update now runs again on the new holder. NoSuchNameError was a wrong result (N5).",
+  },
+};

@@ -66,13 +66,13 @@ export class SingletonDirectory implements JobDirectory {
 }
 
 function readView(list: MemberList, strict: boolean): JobView | undefined {
-  let view: { stopping: Pid[]; runsOn: NodeId[]; isStarting: boolean; hasCandidate: boolean } | undefined;
+  let view: { stopping: Pid[]; runsOn: NodeId[]; hasStarted: boolean; hasCandidate: boolean } | undefined;
   for (const { meta, node } of list.all) {
     if (!isCandidateStatus(meta) || meta.strict !== strict) continue;
-    view ??= { stopping: [], runsOn: [], isStarting: false, hasCandidate: false };
+    view ??= { stopping: [], runsOn: [], hasStarted: false, hasCandidate: false };
     if (isPid(meta.pid) && meta.stops === true) view.stopping.push(meta.pid);
     else if (meta.runs || meta.pid !== undefined) view.runsOn.push(node);
-    view.isStarting ||= meta.pid !== undefined && !meta.runs && meta.stops !== true;
+    view.hasStarted ||= meta.runs;
     view.hasCandidate ||= isAvailable(meta);
   }
   return view;

@@ -155,7 +155,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     if (pid === undefined || job?.stopping.includes(pid) === true) return undefined;
     const route = this.#route ?? this.#openRoute(pid);
     // The backlog of a move goes on growing in the next holder's mailbox until its job has started.
-    if (route.mark.wasHeld && job?.isStarting !== true) route.mark = { route: route.id, wasHeld: false };
+    if (route.mark.wasHeld && job?.hasStarted !== false) route.mark = { route: route.id, wasHeld: false };
     return route.pid === pid && route.state === "open" ? route : undefined;
   }
 

@@ -41,7 +41,7 @@ export interface JobView {
   readonly stopping: readonly Pid[];
   /** The nodes on which the job starts or runs. */
   readonly runsOn: readonly NodeId[];
-  readonly isStarting: boolean;
+  readonly hasStarted: boolean;
   /** True if a candidate will start the job when the name is free. */
   readonly hasCandidate: boolean;
 }

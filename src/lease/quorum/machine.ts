@@ -253,9 +253,9 @@ export class QuorumMachine {
         // soon.
         if (reservations.get(owner) === needed) this.#notifyWaiter(owner, name);
       }
-      if (gone < this.#links.length || reservations === undefined) return;
+      if ((gone !== needed && gone < this.#links.length) || reservations === undefined) return;
       // Servers that order the waiters differently reserve the name for different ones. They agree once those waiters have
-      // retried.
+      // retried. Do not wait for the last reply: that server may be down, and a stopping node waits only for a majority.
       for (const [other, times] of reservations) if (times < needed) this.#notifyWaiter(other, name);
     };
     const item = { name, claim, leave: true };

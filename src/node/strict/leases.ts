@@ -23,7 +23,13 @@ import type { LeaseMessage } from "../../machine/lease-messages.ts";
 import { clusterMessages } from "../../machine/protocol.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
-import { callerTimeoutMs, formatOperation, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import {
+  callerTimeoutMs,
+  type Deferred,
+  deferred,
+  formatOperation,
+  type WaitOptions,
+} from "../../runtime/waiting/waits.ts";
 import { STATE } from "../../wire/frame.ts";
 import type { NodeCore } from "../core.ts";
 import { type CommandTable, LookupCommand, RegisterCommand, type RegisterRequest } from "./commands.ts";
@@ -54,8 +60,8 @@ export class Leases implements LeaseHost, CommandTable {
   readonly #registering = new HashTable<number, RegisterCommand>();
   readonly #requestsByPid = new SetsByKey<Pid, RegisterCommand>();
   readonly #lookups = new Map<number, LookupCommand>();
-  /** The resolve functions of pending releases, by command id. */
-  readonly #releasing = new HashTable<number, () => void>();
+  /** Pending releases, by command id. */
+  readonly #releasing = new HashTable<number, Deferred<void>>();
   readonly #held = new HashTable<string, HeldLease>();
   readonly #byPid = new SetsByKey<Pid, HeldLease>();
   /** The node that each pending `leaseAsk` was sent to, by question id. */
@@ -202,8 +208,11 @@ export class Leases implements LeaseHost, CommandTable {
   async releaseAll(newError: () => RollcallError): Promise<void> {
     this.refuseAll(newError);
     const leases = this.#held.values();
-    if (leases.length === 0) return;
-    await waitAtMost(this.#options.core.clock, RELEASE_MS, this.#release(leases, "The node was stopped."));
+    if (leases.length > 0) void this.#release(leases, "The node was stopped.");
+    // Earlier releases count too, such as those of a drain. Their replies say which waiter to notify, and a waiter that is not
+    // notified can miss its turn.
+    const pending = this.#releasing.values().map(({ promise }) => promise);
+    if (pending.length > 0) await waitAtMost(this.#options.core.clock, RELEASE_MS, Promise.all(pending));
   }
 
   /** Idempotent. Never rejects. */
@@ -327,7 +336,7 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   #onReleased(command: number): void {
-    this.#releasing.get(command)?.();
+    this.#releasing.get(command)?.resolve();
     this.#releasing.delete(command);
   }
 
@@ -483,12 +492,12 @@ export class Leases implements LeaseHost, CommandTable {
       for (const lease of leases) lease.announceEnd(() => new DOMException(why, "AbortError"));
     });
     const command = this.#nextCommand();
-    return new Promise((resolve) => {
-      this.#releasing.set(command, resolve);
-      const claims = leases.map(({ claim, key }) => ({ name: key, claim }));
-      this.#driver.feedBatched({ kind: "releaseAll", command, claims });
-      if (this.#closing !== undefined) resolve();
-    });
+    const released = deferred<void>();
+    this.#releasing.set(command, released);
+    const claims = leases.map(({ claim, key }) => ({ name: key, claim }));
+    this.#driver.feedBatched({ kind: "releaseAll", command, claims });
+    if (this.#closing !== undefined) released.resolve();
+    return released.promise;
   }
 
   #askHolder({ claim, name: key, owner, question, token }: Extract<OwnerEffect, { kind: "ask" }>): void {

@@ -1,6 +1,7 @@
 import type { BusConnection } from "../bus/port.ts";
 import type { RollcallError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { LogLimiter } from "../kernel/logging/log-limiter.ts";
 import type { ClusterMessage } from "../machine/protocol.ts";
 import type { NodeEffect } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
@@ -13,6 +14,9 @@ import type { Inbox } from "./messaging/inbox.ts";
 import type { MonitorHandles } from "./monitor-handles.ts";
 import type { Scopes } from "./scopes/scopes.ts";
 import type { Leases } from "./strict/leases.ts";
+
+/** For each kind of event. A few nodes or names each get their line, but a split with thousands of clashes does not flood the log. */
+const LINES_PER_MINUTE = 10;
 
 interface EffectsOptions {
   readonly core: NodeCore;
@@ -33,9 +37,11 @@ interface EffectsOptions {
 /** Executes the effects that the state machine returns. User code is deferred until the machine is idle. */
 export class Effects {
   readonly #options: EffectsOptions;
+  readonly #log: LogLimiter;
 
   constructor(options: EffectsOptions) {
     this.#options = options;
+    this.#log = new LogLimiter(options.core.logger, options.core.clock, LINES_PER_MINUTE);
   }
 
   execute(effect: NodeEffect): void {
@@ -66,7 +72,7 @@ export class Effects {
         core.requests.answer(effect.request, effect.answer);
         return;
       case "exit":
-        processes.find(effect.pid)?.exit(effect.reason);
+        this.#exit(effect);
         return;
       case "notify":
         machineDriver.whenIdle(() => void processes.find(effect.pid)?.notify(effect.notice));
@@ -104,6 +110,16 @@ export class Effects {
         core.logger[effect.level](effect.details, effect.message);
         return;
     }
+  }
+
+  #exit({ pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
+    const process = this.#options.core.processes.find(pid);
+    if (process === undefined) return;
+    process.exit(reason);
+    if (reason.kind !== "nameClash") return;
+    // Not `name` and `pid`, which pino uses for the logger and the OS process.
+    const details = { lostName: reason.name, loser: pid, winner: reason.winner };
+    this.#log.warn(details, "A process was ended, because it lost its name in a clash.");
   }
 
   #resolve({ clash, definition, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
@@ -144,6 +160,12 @@ export class Effects {
       if (cause === "silent") core.outbox.flow.silentNodes.add(event.node.id);
       inbox.nodeDown(event.node.id, cause === "left");
       this.#options.onDown(event.node.id);
+      if (cause === "left") this.#log.info({ node: event.node.id }, "A node has left the cluster.");
+      else
+        this.#log.warn(
+          { node: event.node.id, cause },
+          "A node was lost. Its names and group members are removed.",
+        );
     }
     core.lostNodes.record(event);
     nodes.emit(undefined, event);

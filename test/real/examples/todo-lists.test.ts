@@ -107,7 +107,9 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
   example.signal("SIGTERM");
   expect(await example.ended()).toBe(0);
   // A kill can interrupt `share` between its two saves. The server logs that, and the page calls again.
-  expect(example.stderr.replace(/^.*call to an object failed.*"call":"share".*\n/gm, "")).toBe("");
+  expect(
+    example.stderr.replace(/^.*(A node was lost|call to an object failed.*"call":"share").*\n/gm, ""),
+  ).toBe("");
 }
 
 async function firstSeen(port: number, user: string, topic: string): Promise<Seen<unknown>> {

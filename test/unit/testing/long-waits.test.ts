@@ -191,7 +191,7 @@ describe("a cluster in skipped time", () => {
       await sim.sleep(DAY);
       expect(starts.map(({ minute }) => minute * MINUTE)).toEqual([0, 60 * DAY]);
     });
-    expect(warnings).toEqual([]);
+    expect(warnings).toEqual(Array(2).fill(expect.stringContaining("A node was lost")));
   });
 
   test("a strict name is held until its servers are cut off", () =>

@@ -89,7 +89,7 @@ test.each(["onStart", "upgrade"])(
     b.host(define({ version: 2, upgrade: () => 0, onAlarm, [hook]: failTwice }), { store });
     await shells.run(4_000);
     expect(rings).toBe(1);
-    expect(shells.log).toMatchObject([{ details: { object: "bell", key: "k", error: "not up yet" } }]);
+    expect(shells.problems).toMatchObject([{ details: { object: "bell", key: "k", error: "not up yet" } }]);
   },
 );
 
@@ -99,7 +99,7 @@ test("an object without an alarm handler keeps its stored alarm and can still un
   expect(await shells.until(b.call({ object: "bell", key: "k" }, { call: "go" }))).toBeTypeOf("number");
   await shells.run(3_000);
   expect(b.stats().objects).toMatchObject({ active: 0, starts: 1 });
-  expect(shells.log).toMatchObject([{ message: expect.stringContaining("no onAlarm") }]);
+  expect(shells.problems).toMatchObject([{ message: expect.stringContaining("no onAlarm") }]);
   await shells.until(host.close());
   await shells.run(10);
   let hasRung = false;

@@ -121,7 +121,7 @@ describe.each([
       for (const key of [total, "s/1", "s/2"]) await shells.until(at(key).add(3));
       await shells.until(a.drain(), 2_000);
       expect(await shells.until(at(total).add(0))).toBe(9);
-      expect(shells.log).toEqual([]);
+      expect(shells.problems).toEqual([]);
     },
   );
 
@@ -131,7 +131,7 @@ describe.each([
     const { a, at, shells } = await setUp(hasStore, { onStop });
     await shells.until(at("s/1").add(1));
     await shells.until(a.drain(), 2_000);
-    expect(shells.log).toMatchObject([{ message: "onStop of an object threw an error." }]);
+    expect(shells.problems).toMatchObject([{ message: "onStop of an object threw an error." }]);
   });
 });
 
@@ -196,7 +196,7 @@ test.each([
   if (from === "singleton") a.singleton("job", () => () => work());
   await shells.run(200);
   await shells.until(a.drain(), 2_000);
-  expect([totals, shells.log]).toEqual([[1], []]);
+  expect([totals, shells.problems]).toEqual([[1], []]);
 });
 
 describe("call cycles", () => {
@@ -255,7 +255,7 @@ test.each([
   a.host(Old, { store });
   b.host(defineObject("seat", { ...Old.definition, together: (key) => `hall ${key}` }), { store });
   await shells.run(500);
-  expect(shells.log).toHaveLength(together === undefined ? 2 : 0);
+  expect(shells.problems).toHaveLength(together === undefined ? 2 : 0);
   const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
   const results = await shells.until(
     Promise.all(keys.map((key) => failureOf(a.object(Old, key, { timeoutMs: 1_000 }).add(1)))),

@@ -76,7 +76,7 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
     const drains = nodes.map((node) => pause(clock, below(apartMs)).then(() => node.drain()));
     await shells.until(Promise.all(drains), 12_000);
     expect(paidOut).toBe(types.length * KEYS + nodes.length);
-    expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
+    expect(shells.problems).toEqual([]);
   },
 );
 
@@ -171,7 +171,7 @@ test.each([
   await shells.until(Promise.all(nodes.map((node) => node.drain())), 2_000);
   later.host(Total, { store });
   expect(await shells.until(later.object(Total, "all").add(0))).toBe(KEYS);
-  expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
+  expect(shells.problems).toEqual([]);
 });
 
 test("a stop hook's undeliverable message delays a drain by at most 2 s", async () => {

@@ -12,6 +12,7 @@ import {
 } from "../../kernel/errors/errors.ts";
 import { CALL_TIMEOUT } from "../../kernel/internal-symbols.ts";
 import { makeHandle } from "../../kernel/method-proxy.ts";
+import { capTimeout } from "../../kernel/time/clock.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
 import { hasMethod, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { toJson } from "../web/plain-json.ts";
@@ -38,7 +39,8 @@ export function natsHandle(
 ): object {
   checkSyntax("subject", prefix, "prefix");
   checkKeys(options, OPTIONS, "service()");
-  const timeout = Math.ceil(Reflect.get(node, CALL_TIMEOUT).call(node, options));
+  // The NATS client passes the timeout to `setTimeout`.
+  const timeout = Math.ceil(capTimeout(Reflect.get(node, CALL_TIMEOUT).call(node, options)));
   const { signal } = options;
 
   function send(subject: string, input: unknown, trace: string | undefined): Promise<Msg> {

@@ -1,5 +1,4 @@
 import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutError } from "../../index.ts";
-import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 
 /** A name that the runner currently holds. */
@@ -46,8 +45,7 @@ export class StrictAcquirer implements NameAcquirer {
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, scope, waits } = this.#options;
-    // Wait without a timeout, until the signal aborts.
-    const wait = waits ? { wait: true, timeoutMs: MAX_TIMER_MS } : {};
+    const wait = waits ? { wait: true, timeoutMs: Number.POSITIVE_INFINITY } : {};
     const stopReporting = waits ? this.#reportWaitReason() : () => undefined;
     try {
       const lease = await scope.strictNames.register(name, process, { meta, signal, ...wait });
@@ -92,8 +90,8 @@ export class AvailableAcquirer implements NameAcquirer {
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, say, scope, waits } = this.#options;
-    // The first attempt does not wait, to learn who holds the name. A wait ends after `MAX_TIMER_MS`, and is then repeated.
-    for (let wait = {}; ; wait = { wait: true, timeoutMs: MAX_TIMER_MS }) {
+    // The first attempt does not wait, to learn who holds the name.
+    for (let wait = {}; ; wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY }) {
       try {
         await scope.names.register(name, process, { meta, signal, ...wait });
         return this.#hold(process);

@@ -11,7 +11,6 @@ import { spawnProcess } from "../../node/core.ts";
 import type { Limits } from "../../node/options.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
-import { toWaitOptions } from "../../runtime/waiting/wait-options.ts";
 import { longPoll } from "../methods/long-poll.ts";
 import type { Cluster, HostView } from "./cluster.ts";
 import { ObjectCounts } from "./counts.ts";
@@ -95,16 +94,16 @@ function callHost(
   { core, deadlines, messaging }: NodeParts,
   pid: Pid,
   question: unknown,
-  options: WaitingOptions,
+  { signal, timeoutMs = core.limits.callMs }: WaitingOptions,
   isLongPoll = false,
 ) {
   try {
     core.checkOpen();
     const request = Value.encode(new Envelope(question), core.message, "message");
-    const call = messaging.begin(pid, request, toWaitOptions("call", options, core.limits.callMs));
+    const call = messaging.begin(pid, request, { operation: "call", subject: undefined, timeoutMs, signal });
     return isLongPoll ? longPoll(deadlines, call) : call.promise;
   } catch (error) {
-    return Promise.reject(markNotStarted(error, options.signal));
+    return Promise.reject(markNotStarted(error, signal));
   }
 }
 

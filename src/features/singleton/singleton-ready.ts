@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { countdown, pause } from "../../kernel/time/clock.ts";
+import { monotonicNow, pause } from "../../kernel/time/clock.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { MIN_TIMEOUT_TTLS } from "../../node/strict/scope-strict-names.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
@@ -29,7 +29,7 @@ export async function untilRunning(
   checkMethodOptions(options, "ready", OPTION_KEYS);
   const leaseMs = strict ? MIN_TIMEOUT_TTLS.withWait * (leases?.settings.ttlMs ?? 0) : 0;
   const { signal, timeoutMs } = toWaitOptions("ready", options, Math.max(core.limits.registerMs, leaseMs));
-  const remainingMs = countdown(core.clock, timeoutMs);
+  const endsAtMs = monotonicNow(core.clock) + timeoutMs;
   for (;;) {
     signal?.throwIfAborted();
     core.checkOpen();
@@ -40,8 +40,8 @@ export async function untilRunning(
       if (meta.runs && meta.available !== false && id !== node.id && !core.machine.isSuspect(id)) return;
       if (typeof meta.failed === "string") hint = ` It failed on ${id}: ${meta.failed}`;
     }
-    const leftMs = remainingMs();
+    const leftMs = endsAtMs - monotonicNow(core.clock);
     if (leftMs <= 0) throw new TimeoutError(`Waiting for the singleton ${quote(name)}`, timeoutMs, [], hint);
-    await pause(core.clock, Math.min(POLL_MS, Math.ceil(leftMs)), signal);
+    await pause(core.clock, Math.min(POLL_MS, Math.ceil(leftMs)), signal, () => endsAtMs);
   }
 }

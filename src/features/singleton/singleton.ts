@@ -218,14 +218,7 @@ export class Candidate<T> implements Singleton {
       role.endAfter(mustFinish ? process.queuedMessages : 0);
     };
     try {
-      let hold: HeldName;
-      try {
-        hold = await this.#acquireName(process, stopping.signal);
-      } catch (error) {
-        // Even an infinite timeout ends after about 24 days. That is no failure: the main loop waits again.
-        if (error instanceof TimeoutError) return;
-        throw error;
-      }
+      const hold = await this.#acquireName(process, stopping.signal);
       hold.lost.addEventListener("abort", end, { once: true });
       this.#leaving.signal.addEventListener("abort", leave, { once: true });
       await this.#runAndRelease(hold, stopping, role);

@@ -14,6 +14,19 @@ export type Cancel = () => void;
 /** The maximum timer delay in milliseconds, about 24 days. */
 export const MAX_TIMER_MS = 2_147_483_647;
 
+/**
+ * What a timeout of `Infinity` becomes: over a thousand years. It is finite, so that a deadline minus its timeout is still the start
+ * of the wait, to within microseconds.
+ */
+export const FOREVER_MS = 2 ** 45;
+
+/** Caps a call's time for a handler or another node. Handlers pass it to timers, and 0.4.0 gives them the number that it receives. */
+export const capTimeout = (ms: number): number =>
+  ms > MAX_TIMER_MS && ms !== Number.POSITIVE_INFINITY ? MAX_TIMER_MS : ms;
+
+/** Reverses `capTimeout`. */
+export const uncapTimeout = (ms: number): number => (ms < MAX_TIMER_MS ? ms : FOREVER_MS);
+
 /** Marks a timer as a poll, which `simulate` may postpone: until this monotonic time, only other events can give it work. */
 export type IdleUntil = () => number;
 export const ALWAYS_IDLE: IdleUntil = () => Number.POSITIVE_INFINITY;
@@ -46,14 +59,14 @@ export function countdown(clock: Clock, ms: number): () => number {
 }
 
 /** Resolves after `ms` milliseconds, or as soon as the signal aborts. */
-export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+export function pause(clock: Clock, ms: number, signal?: AbortSignal, idleUntil?: IdleUntil): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {
       cancel();
       stopListening?.();
       resolve();
     };
-    const cancel = clock.after(ms, done);
+    const cancel = clock.after(ms, done, idleUntil);
     const stopListening = whenAborted(signal, done);
     if (signal?.aborted === true) done();
   });

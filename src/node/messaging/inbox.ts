@@ -3,7 +3,7 @@ import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { MalformedError } from "../../kernel/errors/malformed.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
-import { backgroundOf, monotonicNow } from "../../kernel/time/clock.ts";
+import { backgroundOf, monotonicNow, uncapTimeout } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { ClusterMessage } from "../../machine/protocol.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../../runtime/calls/reply.ts";
@@ -275,7 +275,8 @@ export class Inbox {
 
   #handleCall(node: NodeId, message: Extract<UserMessage, { kind: "call" }>): void {
     const { clock, processes, tracer } = this.#options.core;
-    const { call, chain, from, isImpatient, holding, payload, sentAtMs, timeoutMs, to } = message;
+    const { call, chain, from, isImpatient, holding, payload, sentAtMs, to } = message;
+    const timeoutMs = uncapTimeout(message.timeoutMs);
     if (isSpoofedSender(node, from))
       throw new MalformedError(`a call of ${node} that claims to be from ${from}`);
     this.#received.record(node, call);

@@ -3,6 +3,7 @@ import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../ke
 import { isInternal, isUrgent } from "../../kernel/internal-symbols.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { PidParser } from "../../kernel/pid-parser.ts";
+import { capTimeout } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
 import type { Caller } from "../../runtime/calls/caller.ts";
@@ -181,7 +182,7 @@ export class Messaging {
   /** Calls another node itself, instead of one of its processes. */
   async callNode(node: NodeId, request: unknown, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
     const value = Value.encode(request, this.#core.message, "message");
-    const wait = toWaitOptions("call", { signal }, timeoutMs);
+    const wait = { operation: "call", timeoutMs, signal };
     return this.begin(makePid(node, NODE_SERIAL), value, wait).promise;
   }
 
@@ -332,7 +333,7 @@ export class Messaging {
       kind: "call",
       to: serial,
       call: call.id,
-      timeoutMs: Math.ceil(timeoutMs),
+      timeoutMs: Math.ceil(capTimeout(timeoutMs)),
       payload,
       from,
       holding: route?.holding,

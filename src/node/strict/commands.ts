@@ -1,5 +1,5 @@
 import { NoSuchProcessError } from "../../kernel/errors/errors.ts";
-import { type Clock, MAX_TIMER_MS, waitAtMost } from "../../kernel/time/clock.ts";
+import { type Clock, waitAtMost } from "../../kernel/time/clock.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import { memoryOfRequest } from "../../runtime/machine-requests.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
@@ -28,7 +28,7 @@ abstract class LeaseCommand<T> extends Wait<T> {
 
   constructor(table: CommandTable, id: number, key: string, options: WaitOptions) {
     const { operation, signal, subject } = options;
-    const timeoutMs = Math.min(options.timeoutMs + BACKSTOP_MS, MAX_TIMER_MS);
+    const timeoutMs = options.timeoutMs + BACKSTOP_MS;
     super(table.waits, { operation, subject, timeoutMs, signal });
     this.id = id;
     this.key = key;

@@ -1,4 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
+import { capTimeout } from "../../kernel/time/clock.ts";
 import type { BlockedCall } from "../callbacks/callbacks.ts";
 import type { HandlerContext, Process, ProcessContext } from "../types.ts";
 import type { Delivery } from "./delivery.ts";
@@ -45,7 +46,9 @@ export class MessageContext implements ProcessContext {
 
   get remainingMs(): () => number {
     return () =>
-      Math.max(0, (this.#call?.reply?.expiresAtMs ?? Number.POSITIVE_INFINITY) - this.#process.nowMs());
+      capTimeout(
+        Math.max(0, (this.#call?.reply?.expiresAtMs ?? Number.POSITIVE_INFINITY) - this.#process.nowMs()),
+      );
   }
 
   get callSignal(): AbortSignal {

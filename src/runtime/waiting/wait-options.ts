@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
-import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
+import { FOREVER_MS, MAX_TIMER_MS } from "../../kernel/time/clock.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
 import type { WaitingOptions } from "../types.ts";
 import type { WaitOptions } from "./waits.ts";
@@ -12,9 +12,9 @@ export function toWaitOptions(
   subject?: string,
 ): WaitOptions {
   const given = options?.timeoutMs ?? defaultMs;
-  // `Infinity` becomes the longest timer delay, about 24 days.
-  const timeoutMs = given === Number.POSITIVE_INFINITY ? MAX_TIMER_MS : given;
-  if (typeof timeoutMs !== "number" || !(timeoutMs > 0 && timeoutMs <= MAX_TIMER_MS)) {
+  const isEndless = given === Number.POSITIVE_INFINITY;
+  const timeoutMs = isEndless ? FOREVER_MS : given;
+  if (!isEndless && !(typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= MAX_TIMER_MS)) {
     throw new InvalidArgumentError(
       "timeoutMs",
       timeoutMs,

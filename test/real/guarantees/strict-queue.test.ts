@@ -59,6 +59,18 @@ test("16 clients waiting for one lease get it one at a time, in order (guarantee
   await strict.cluster.checkBugs();
 });
 
+// A real timer fires at once if its delay is too long. `test/unit/node/endless-waits.test.ts` waits for 60 days in virtual time.
+test("a waiter with an infinite timeout keeps its place (guarantee N7)", async () => {
+  const [holder, first, second] = strict.cluster.workers;
+  await holder.node.strictRegister("endless", undefined);
+  const endless = first.node.strictContend("endless", HOLD_MS, Number.POSITIVE_INFINITY);
+  await untilQueued("endless", 1);
+  const later = contend(second, "endless");
+  await untilQueued("endless", 2);
+  await holder.node.strictRelease("endless");
+  expect(servedOneAtATime(await Promise.all([endless, later]))).toEqual([0, 1]);
+});
+
 test("a waiting process is skipped if it dies just as the lease becomes free (guarantee C5)", async () => {
   const [holder, next, last, doomed] = strict.cluster.workers;
   await holder.node.strictRegister("y", undefined);

@@ -153,7 +153,8 @@ export class ObjectCall implements RoutedCall {
   ageMs(): number | undefined {
     const { ageMs, timeoutMs } = this.#settings;
     if (ageMs === undefined && !this.#mayBeSaved) return undefined;
-    return (ageMs ?? 0) + monotonicNow(this.#cluster.clock) - (this.#endsAtMs - timeoutMs);
+    // Rounding can put the start of a call with a long timeout slightly in the future.
+    return (ageMs ?? 0) + Math.max(0, monotonicNow(this.#cluster.clock) - (this.#endsAtMs - timeoutMs));
   }
 
   onSent(owner: Pid): void {

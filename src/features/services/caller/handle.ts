@@ -1,6 +1,6 @@
 import { quote } from "../../../kernel/errors/quote.ts";
 import type { HandleTarget } from "../../../kernel/method-proxy.ts";
-import { MAX_TIMER_MS } from "../../../kernel/time/clock.ts";
+import { uncapTimeout } from "../../../kernel/time/clock.ts";
 import type { WaitOptions } from "../../../runtime/waiting/waits.ts";
 import { hasDefinition, kindOf } from "../define.ts";
 import type { AnyServiceType, ServiceContext } from "../types.ts";
@@ -33,7 +33,7 @@ export class ServiceTarget implements HandleTarget {
     const { key, meta, parent, service, timeoutFrom, type, wait } = this.settings;
     const kind = kindOf(type, method);
     const leftMs = timeoutFrom?.remainingMs() ?? Number.POSITIVE_INFINITY;
-    const timeoutMs = Number.isFinite(leftMs) ? Math.min(Math.max(1, leftMs), MAX_TIMER_MS) : wait.timeoutMs;
+    const timeoutMs = Number.isFinite(leftMs) ? uncapTimeout(Math.max(1, leftMs)) : wait.timeoutMs;
     const isNeededInDrain = parent === undefined ? this.drainCheck() : () => true;
     const { signal } = wait;
     const invocation = { service, method, kind, args, key, timeoutMs, signal, isNeededInDrain, parent, meta };

@@ -104,8 +104,8 @@ describe("a held lease", () => {
       { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
     ],
     [
-      "waiters only after all servers reply, if servers disagree on who is next",
-      { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
+      "waiters after a majority of replies and after the last, if servers disagree on who is next",
+      { next: ["p", "q", "p"], notified: [[], ["p", "q"], ["p", "q", "p", "q"]] },
     ],
   ])("releasing a lease notifies %s", (_label, { next, notified }) => {
     const { script, claim } = holding();

@@ -6,6 +6,7 @@ import { DETECTION } from "./detection.ts";
 import { GROUPS } from "./groups.ts";
 import { LEASES } from "./leases.ts";
 import { MONITORS } from "./monitors.ts";
+import { MOVES } from "./moves.ts";
 import type { Mutant } from "./mutant.ts";
 import { NAMES } from "./names.ts";
 import { NETWORKS } from "./networks.ts";
@@ -53,4 +54,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...CALLBACKS,
   ...CHANNELS,
   ...SERVICES,
+  ...MOVES,
 ];

@@ -20,12 +20,14 @@ export const LEASES_WORKLOAD = "leases";
 export const OBJECTS_WORKLOAD = "objects";
 export const CHANNELS_WORKLOAD = "channels";
 export const SERVICES_WORKLOAD = "services";
+export const MOVES_WORKLOAD = "moves";
 export const SIMULATION_WORKLOADS = [
   CLUSTER_WORKLOAD,
   LEASES_WORKLOAD,
   OBJECTS_WORKLOAD,
   CHANNELS_WORKLOAD,
   SERVICES_WORKLOAD,
+  MOVES_WORKLOAD,
 ] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
 export type Workload = (typeof SIMULATION_WORKLOADS)[number];

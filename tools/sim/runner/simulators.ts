@@ -27,6 +27,14 @@ import { generateLeaseTestPlan } from "../leases/generate.ts";
 import { type LeaseTestPlan, parseLeaseTestPlan } from "../leases/plan.ts";
 import { runLeaseTestPlan } from "../leases/run.ts";
 import { LEASE_SHRINK_STEPS } from "../leases/shrink-steps.ts";
+import { REQUIRED_MOVE_COVERAGE_POINTS } from "../moves/invariants.ts";
+import {
+  generateMoveTestPlan,
+  MOVE_SHRINK_STEPS,
+  type MoveTestPlan,
+  parseMoveTestPlan,
+} from "../moves/plan.ts";
+import { runMoveTestPlan } from "../moves/run.ts";
 import type { BaseTestPlan } from "../plans/base-plan.ts";
 import { parseTestPlan, type TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
@@ -48,7 +56,8 @@ export type SimulatorName =
   | "leases"
   | "objects"
   | "channels"
-  | "services";
+  | "services"
+  | "moves";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -67,6 +76,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly channels: Simulator<ChannelTestPlan>;
   /** Calls, reads, streams and one-way messages to services, on whole nodes. */
   readonly services: Simulator<ServiceTestPlan>;
+  /** Sends and calls to a singleton or strict name that changes its holder, on whole nodes. */
+  readonly moves: Simulator<MoveTestPlan>;
 }
 
 const CLUSTER_SIMULATOR_DEFAULTS = {
@@ -156,6 +167,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_SERVICE_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
   },
+  moves: {
+    name: "moves",
+    cliArguments: ["--workload", "moves"],
+    runPlan: runMoveTestPlan,
+    generatePlan: generateMoveTestPlan,
+    parsePlan: parseMoveTestPlan,
+    shrinkSteps: MOVE_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_MOVE_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 300,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -163,6 +185,7 @@ export function callWithNamedSimulator<T>(
   name: SimulatorName,
   use: <P extends BaseTestPlan>(tier: Simulator<P>) => T,
 ): T {
+  if (name === "moves") return use(SIMULATORS.moves);
   if (name === "services") return use(SIMULATORS.services);
   if (name === "channels") return use(SIMULATORS.channels);
   if (name === "objects") return use(SIMULATORS.objects);

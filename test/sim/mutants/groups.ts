@@ -72,7 +72,7 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: "if (group.size === 0) this.#groups.delete(group.name);",
+        find: "this.#groups.delete(group.name);",
         replace: "",
       },
     ],

@@ -59,7 +59,7 @@ export const PUBLIC_API: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/api/running-node.ts",
+        file: "src/node/messaging/flushed-wait.ts",
         find: "else this.#cancelRetry = this.#shell.onceResumed(this.#attempt);",
         replace: "else this.#cancelRetry = this.#shell.onceResumed(() => this.resolve());",
       },

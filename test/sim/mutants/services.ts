@@ -89,8 +89,8 @@ export const SERVICES: readonly Mutant[] = [
       // With this report, the callers would repeat their late calls elsewhere, and nothing would fail.
       {
         file: "src/node/shell.ts",
-        find: "reportLastCalls(this.#unconfirmed)",
-        replace: "reportLastCalls([])",
+        find: "inbox.reportLastCalls();",
+        replace: "",
       },
     ],
     detectedBy: [INVARIANT_ZERO_DOWNTIME_RESTART],

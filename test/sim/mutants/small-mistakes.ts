@@ -159,8 +159,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/messaging/messaging.ts",
-        find: "this.#lastStream?.to === to && this.#lastStream.from === from",
-        replace: "this.#lastStream?.to === to",
+        find: "last?.to === to && last.from === from",
+        replace: "last?.to === to",
       },
     ],
     detectedBy: ["messages carry the right sender"],

@@ -38,6 +38,6 @@ export const MOVES: readonly Mutant[] = [
       },
     ],
     detectedBy: [INVARIANT_MESSAGES_REACH_NEW_HOLDER],
-    seeds: 100,
+    seeds: 150,
   },
 ];

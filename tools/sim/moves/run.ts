@@ -32,16 +32,26 @@ async function execute(world: MoveSimulation, faults: ClusterFaultInjector): Pro
     await expectAll(world, messages, isDelivered, INVARIANT_GRACEFUL_MOVE_LOSES_NOTHING);
   else {
     // A strict name is free between two holders, so only the messages since the last move must arrive.
-    const sinceMove = messages.filter(({ term }) => term?.signal.aborted === false);
+    const sinceMove = messages.filter(({ term }) => term?.member.state === "running" && !term.signal.aborted);
     await expectAll(world, sinceMove, isDelivered, INVARIANT_MESSAGES_REACH_NEW_HOLDER);
   }
 
+  await awaitLastMove(world);
   const firstId = messages.length;
   for (const member of cluster.present)
     for (const kind of ["send", "call"] as const) void world.send(member, kind);
   await expectAll(world, messages.slice(firstId), isDelivered, INVARIANT_MESSAGES_REACH_NEW_HOLDER);
   await expectAll(world, messages, hasEnded, INVARIANT_CALLS_END);
   await expectAll(world, messages, beganAtMostOnce, INVARIANT_MESSAGES_BEGIN_AT_MOST_ONCE);
+}
+
+/** A slow drain can outlast the plan, and a strict name is free until its next holder has it. */
+async function awaitLastMove(world: MoveSimulation): Promise<void> {
+  for (let waitedMs = 0; waitedMs < RECOVERY_MS; waitedMs += CHECK_EVERY_MS) {
+    const term = world.latestTerm;
+    if (term?.member.state === "running" && !term.signal.aborted) return;
+    await world.cluster.runFor(CHECK_EVERY_MS);
+  }
 }
 
 function schedule(world: MoveSimulation, { atMs, count, everyMs, kind, node }: Traffic): void {

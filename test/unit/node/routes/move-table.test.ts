@@ -261,7 +261,7 @@ const CASES = Object.entries(CHANGES).flatMap(([kind, changes]) =>
   changes.map((change) => [kind as Kind, change] as const),
 );
 
-test.each(CASES)("N1, N2, N3, N6: operations follow a %s through a %s", async (kind, change) => {
+test.each(CASES)("N1, N2, N3, N6: operations follow a %s (%s)", async (kind, change) => {
   await simulate({
     seeds: 1,
     async workload(sim) {

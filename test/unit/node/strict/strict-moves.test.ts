@@ -108,3 +108,17 @@ test("N4: calls that a draining node never began have the outcome none", () =>
     clearInterval(timer);
     expect(new Set(await Promise.all(calls))).toEqual(new Set(["answered", "none"]));
   }));
+
+test("N3: a send reaches the new holder before its node hears that the former one has left", () =>
+  run(async (sim, [a, b, c]) => {
+    const got: unknown[] = [];
+    const handle = (message: unknown): void => void got.push(message);
+    await a.strictNames.register("x", a.spawn(handle));
+    const moved = b.strictNames.register("x", b.spawn(handle), { wait: true });
+    await c.call(to, "before");
+    sim.clog(a, c, 200);
+    await Promise.all([a.drain(), moved]);
+    c.send(to, "after");
+    await sim.sleep(1_000);
+    expect(got).toEqual(["before", "after"]);
+  }, 2));

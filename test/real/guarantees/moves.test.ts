@@ -62,7 +62,7 @@ test.each([false, true])(
 test("calls that a draining node never began have the outcome none (guarantee N4)", async () => {
   const [leaves, client] = [await start(), await start()];
   const { pid } = leaves.spawn(() => "answered");
-  await eventually(() => expect(client.nodes()).toHaveLength(2));
+  await eventually(() => client.nodes().length === 2);
   const outcomes = new Set<unknown>([await client.call(pid, 0)]);
   const drained = leaves.drain();
   while (client.nodes().length > 1) outcomes.add(await client.call(pid, 0).catch(({ outcome }) => outcome));

@@ -30,6 +30,10 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "messages from objects' stop hooks are delivered while*":
       "It expects no other log line. A node that leaves is now logged as info.",
   },
+  "test/unit/addons/channels/connection.test.ts": {
+    "concurrent channel joins wait for replication in batches, not once per topic":
+      "It counts calls of settled(). The node now batches their questions itself.",
+  },
   "test/unit/testing/long-waits.test.ts": {
     "a singleton moves only after a crash*": "It expects no warning after a kill. A lost node is now logged.",
   },

@@ -231,7 +231,7 @@ export class NodeMachine implements NodeMachinePort {
         this.#scopes.open(input.scope, input.request, input.resolver, this.#now);
         return;
       case "settle":
-        this.#scopes.settle(input.request, input.only);
+        this.#scopes.settle(input.request, input.only, this.#now);
         return;
       case "flush":
         this.#flush();

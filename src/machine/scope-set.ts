@@ -150,8 +150,9 @@ export class ScopeSet {
     for (const { log } of this.#scopes.values()) log.flush();
   }
 
-  settle(request: number, only?: readonly NodeId[]): void {
-    this.#settleTracker.begin(request, only);
+  settle(request: number, only: readonly NodeId[] | undefined, now: Now): void {
+    if (only === undefined) this.#settleTracker.begin(request);
+    else this.#settleTracker.ping(request, only, now.monotonicMs);
   }
 
   /** Hands this node's arbiter role over to its peers, in every scope. */
@@ -182,12 +183,12 @@ export class ScopeSet {
       const scope = this.#scopes.get(name);
       if (scope !== undefined && !scope.log.follows(node)) scope.peerUp(node, now.monotonicMs);
     }
-    this.#settleTracker.peerUp(node, now.monotonicMs);
+    this.#settleTracker.peerUp(node);
   }
 
   peerRejoined(node: NodeId, now: Now): void {
     this.#each((scope) => scope.peerRejoined(node, now.monotonicMs));
-    this.#settleTracker.peerUp(node, now.monotonicMs);
+    this.#settleTracker.peerUp(node);
   }
 
   peerDown(node: NodeId, reason: ExitReason, now: Now): void {

@@ -1,3 +1,4 @@
+import { BoundedQueue } from "../kernel/collections/bounded-queue.ts";
 import type { Clock, Now } from "../kernel/time/clock.ts";
 import { DeadlineTimer } from "./scheduling/deadline-timer.ts";
 
@@ -22,7 +23,8 @@ export class MachineDriver<Input, Effect> {
   readonly #execute: (effect: Effect) => void;
   readonly #onBug: (error: unknown, input: Input | Tick) => void;
   readonly #timer: DeadlineTimer;
-  #inputs: (Input | Tick)[] = [];
+  /** Needs no limit, because it is emptied before `feed` returns. */
+  readonly #inputs = new BoundedQueue<Input | Tick>({ name: "inputs", items: Number.MAX_SAFE_INTEGER });
   #postponed: Input | undefined;
   #deferred: (() => void)[] = [];
   #running = false;
@@ -77,7 +79,7 @@ export class MachineDriver<Input, Effect> {
   /** Stops feeding inputs. Deferred callbacks still run. */
   close(): void {
     this.#closed = true;
-    this.#inputs = [];
+    this.#inputs.clear();
     this.#timer.close();
   }
 

@@ -43,8 +43,9 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [
       {
         file: "src/machine/settle-tracker.ts",
-        find: "settling.waiting.set(node, { sentAtMs: nowMs, retries: 0 });\n      this.#ask(request, settling, node);",
-        replace: "",
+        find: "peerUp(node: NodeId): void {\n    this.#forget(node);",
+        replace:
+          "peerUp(node: NodeId): void {\n    this.#progressOf(node).confirmedRank = this.#newest.rank;",
       },
     ],
     detectedBy: ["after settled(), all nodes have the node's writes"],

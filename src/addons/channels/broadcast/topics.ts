@@ -38,9 +38,6 @@ interface TopicsParts {
 export class Topics {
   readonly #parts: TopicsParts;
   readonly #topics = new Map<string, Topic>();
-  /** The last call of `node.settled`, and the one that waits for it to finish. */
-  #lastSettle: Promise<void> = Promise.resolve();
-  #nextSettle: Promise<void> | undefined;
 
   constructor(parts: TopicsParts) {
     this.#parts = parts;
@@ -100,21 +97,8 @@ export class Topics {
     return topic;
   }
 
-  /**
-   * Without this wait, a client could miss a broadcast that another node sends right after the join reply. Topics that open during
-   * one round share the next, because the node's work grows with the square of the rounds in progress.
-   */
-  #settled(): Promise<void> {
-    this.#nextSettle ??= this.#lastSettle.then(() => {
-      this.#nextSettle = undefined;
-      const settled = this.#settle();
-      this.#lastSettle = settled.catch(() => undefined);
-      return settled;
-    });
-    return this.#nextSettle;
-  }
-
-  async #settle(): Promise<void> {
+  /** Without this wait, a client could miss a broadcast that another node sends right after the join reply. */
+  async #settled(): Promise<void> {
     const { limits, logger, node } = this.#parts;
     try {
       await node.settled({ timeoutMs: limits.settleMs });

@@ -64,16 +64,6 @@ describe("joins", () => {
     expect(sent.mock.calls.map(([, isReply]) => isReply)).toEqual([true, false]);
   });
 
-  test("concurrent channel joins wait for replication in batches, not once per topic", async () => {
-    const settled = vi.spyOn(a, "settled");
-    for (let index = 0; index < 20; index += 1) {
-      here.connect().send("1", "1", `room:${index}`, "phx_join", {});
-      await Promise.resolve();
-    }
-    await shells.run(200);
-    expect([settled.mock.calls.length, here.app.stats().topics]).toEqual([2, 20]);
-  });
-
   test("WebSocket clients of one topic share a pub-sub subscription, and each message is encoded once", async () => {
     const before = a.stats();
     const clients = [await join("room:1"), await join("room:1")];

@@ -1,3 +1,4 @@
+import { PrefixIndex } from "../kernel/collections/prefix-index.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import { ByteBudget } from "../kernel/memory/byte-budget.ts";
@@ -33,6 +34,7 @@ export class GroupTable {
   readonly #self: NodeId;
   readonly #budget: ByteBudget;
   readonly #groups = new Map<string, Group>();
+  readonly #prefixes = new PrefixIndex(this.#groups);
   readonly #owners = new Map<NodeId, NodeMemberships>();
   readonly #lists = new MemberListCache((group) => toMembers(this.#groups.get(group)?.entries() ?? []));
   readonly #localLists = new MemberListCache((group) =>
@@ -187,8 +189,10 @@ export class GroupTable {
     return this.#find(nodeOfPid(pid), group, serialOfPid(pid))?.toMember();
   }
 
-  list(): readonly string[] {
-    return [...this.#groups.keys()];
+  list(prefix = ""): readonly string[] {
+    return (
+      this.#prefixes.find(prefix) ?? [...this.#groups.keys()].filter((group) => group.startsWith(prefix))
+    );
   }
 
   indexPrefix(prefix: string): ReadonlyMap<string, string> {
@@ -294,6 +298,7 @@ export class GroupTable {
       group = new Group(name);
       this.#groups.set(name, group);
       this.#updateIndex(name);
+      this.#prefixes.changed(name);
       this.#budget.take(memoryOfGroup(name));
     }
     const entry = new Entry(group, operation.serial, sequence, owner.sharedFieldsFor(operation));
@@ -318,6 +323,7 @@ export class GroupTable {
     if (group.size > 0) return;
     this.#groups.delete(group.name);
     this.#updateIndex(group.name);
+    this.#prefixes.changed(group.name);
     this.#budget.release(memoryOfGroup(group.name));
   }
 }

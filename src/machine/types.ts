@@ -179,7 +179,7 @@ export interface GroupReader {
   member(group: string, pid: Pid): Member | undefined;
   /** Returns how many bytes the table would grow if these local processes joined the group or got this metadata. */
   growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number;
-  list(): readonly string[];
+  list(prefix?: string): readonly string[];
   /** Returns the groups with this prefix, by the rest of their names, and keeps that map up to date. A table has one such index. */
   indexPrefix(prefix: string): ReadonlyMap<string, string>;
   groupsOf(pid: Pid): readonly string[];

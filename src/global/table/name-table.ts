@@ -1,6 +1,7 @@
 import { EMPTY } from "../../kernel/collections/appended.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { PrefixIndex } from "../../kernel/collections/prefix-index.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
@@ -58,6 +59,7 @@ export class NameTable {
   readonly budget: ByteBudget;
   readonly #port: NameTablePort;
   readonly #byName = new HashTable<string, NameEntry | readonly NameEntry[]>();
+  readonly #prefixes = new PrefixIndex(this.#byName);
   readonly #owners = new Map<NodeId, OwnerTable>();
   /** New holders announced by the previous holder before their own node's entry arrived, by owner and name. */
   readonly #provisional = new Map<NodeId, Map<string, NameEntry>>();
@@ -180,7 +182,7 @@ export class NameTable {
 
   list(prefix = ""): Registration[] {
     const registrations: Registration[] = [];
-    for (const present of this.#byName.values()) {
+    for (const present of this.#candidates(prefix)) {
       const holder = this.#holderAmong(present);
       if (holder !== undefined && (prefix === "" || holder.name.startsWith(prefix)))
         registrations.push(toRegistration(holder));
@@ -296,6 +298,13 @@ export class NameTable {
     for (const { entries } of this.#owners.values()) entries.readGauges(gauges);
   }
 
+  /** Returns the entries of the names with the prefix, and perhaps of other names. */
+  #candidates(prefix: string): readonly (NameEntry | readonly NameEntry[])[] {
+    return (
+      this.#prefixes.find(prefix)?.map((name) => this.#byName.get(name) ?? EMPTY) ?? this.#byName.values()
+    );
+  }
+
   #table(owner: NodeId): OwnerTable {
     let table = this.#owners.get(owner);
     if (table === undefined) {
@@ -330,6 +339,7 @@ export class NameTable {
     const { name } = entry;
     table.entries.add(entry);
     this.#byName.set(name, entry);
+    this.#prefixes.changed(name);
     this.#clearEndMarks(entry);
     this.#heldCount += 1;
     table.heldCount += 1;
@@ -422,12 +432,14 @@ export class NameTable {
     if (present === undefined || present === former) this.#byName.set(entry.name, entry);
     else if (!isMany(present)) this.#byName.set(entry.name, [present, entry]);
     else this.#byName.set(entry.name, [...present.filter((other) => other !== former), entry]);
+    if (present === undefined) this.#prefixes.changed(entry.name);
   }
 
   #removeFromIndex(entry: NameEntry): void {
     const present = this.#byName.get(entry.name);
     if (present === entry) {
       this.#byName.delete(entry.name);
+      this.#prefixes.changed(entry.name);
     } else if (present !== undefined && isMany(present)) {
       const index = present.indexOf(entry);
       if (index >= 0)

@@ -304,9 +304,10 @@ function hashOf(key: string | number): number {
   return lastHash;
 }
 
-function hashOfText(text: string): number {
+/** Hashes the first `length` characters. The result differs between OS processes. */
+export function hashOfText(text: string, length = text.length): number {
   let hash = SEED;
-  for (let index = 0; index < text.length; index += 1) hash = mix(hash ^ text.charCodeAt(index));
+  for (let index = 0; index < length; index += 1) hash = mix(hash ^ text.charCodeAt(index));
   return mix(hash);
 }
 

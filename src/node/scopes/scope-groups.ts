@@ -51,7 +51,7 @@ export class ScopeGroups implements Groups {
         groups:
           prefix === ""
             ? reader.snapshot(group)
-            : new Map(this.#withPrefix(prefix).flatMap((each) => [...reader.snapshot(each)])),
+            : new Map(reader.list(prefix).flatMap((each) => [...reader.snapshot(each)])),
       }),
       onInterest,
     });
@@ -132,12 +132,7 @@ export class ScopeGroups implements Groups {
 
   list(selector?: Selector): readonly string[] {
     this.#core.checkOpen();
-    return this.#withPrefix(toPrefix(selector, "list"));
-  }
-
-  #withPrefix(prefix: string): readonly string[] {
-    const all = this.#reader.list();
-    return prefix === "" ? all : all.filter((group) => group.startsWith(prefix));
+    return this.#reader.list(toPrefix(selector, "list"));
   }
 
   groupsOf(pid: PidLike): readonly string[] {

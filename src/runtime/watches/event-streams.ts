@@ -1,4 +1,6 @@
 import type { AbortListeners } from "../../kernel/abort-listeners.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
 import type { Selector } from "../types.ts";
 import { EventStream } from "./event-stream.ts";
@@ -41,10 +43,11 @@ interface EventStreamsOptions<T> {
 /** The watchers of one table. Each watches the whole table, the keys with a prefix, or one key. */
 export class EventStreams<T> {
   readonly #options: EventStreamsOptions<T>;
-  readonly #tableWatchers = new Set<Watcher<T>>();
+  /** The watchers of a prefix. The whole table has the empty prefix. */
+  readonly #tableWatchers = new Map<Watcher<T>, string>();
   readonly #keyWatchers = new Map<string, Set<Watcher<T>>>();
-  /** The table watchers that see only some keys. */
-  readonly #prefixes = new Map<Watcher<T>, string>();
+  /** The table watchers by the length of their prefix, so that a change costs one lookup for each length. */
+  readonly #byPrefixLength = new Map<number, SetsByKey<string, Watcher<T>>>();
   #watches = 0;
 
   constructor(options: EventStreamsOptions<T>) {
@@ -71,8 +74,8 @@ export class EventStreams<T> {
     const watch = this.add(
       key,
       () => new EventStream<T>(source, watchQueue, quota.aborts, signal, quota.budget),
+      prefix,
     );
-    if (prefix !== "") this.#prefixes.set(watch, prefix);
     quota.used += 1;
     this.#watches += 1;
     if (watch.ended) this.#close(watch, key);
@@ -84,11 +87,14 @@ export class EventStreams<T> {
    *
    * @param make creates the watcher, after `onInterest` has been called. It may throw
    */
-  add<W extends Watcher<T>>(key: string | undefined, make: () => W): W {
+  add<W extends Watcher<T>>(key: string | undefined, make: () => W, prefix = ""): W {
     if (this.#isIdle) this.#options.onInterest(true);
     try {
       const watcher = make();
-      this.#watchersOf(key).add(watcher);
+      if (key === undefined) {
+        this.#tableWatchers.set(watcher, prefix);
+        getOrCreate(this.#byPrefixLength, prefix.length, () => new SetsByKey()).add(prefix, watcher);
+      } else getOrCreate(this.#keyWatchers, key, () => new Set()).add(watcher);
       return watcher;
     } catch (error) {
       if (this.#isIdle) this.#options.onInterest(false);
@@ -98,6 +104,7 @@ export class EventStreams<T> {
 
   /** @returns false if the watcher was already removed */
   remove(watcher: Watcher<T>, key: string | undefined): boolean {
+    if (key === undefined) this.#removePrefix(watcher);
     const watchers = key === undefined ? this.#tableWatchers : this.#keyWatchers.get(key);
     if (watchers?.delete(watcher) !== true) return false;
     if (key !== undefined && watchers.size === 0) this.#keyWatchers.delete(key);
@@ -125,24 +132,17 @@ export class EventStreams<T> {
   emitIfWatched(change: { readonly key: string | undefined; readonly event: T }): void {
     const { key } = change;
     let event: T | undefined;
-    for (const watcher of this.#tableWatchers) {
-      if (watcher.isBehind === true) continue;
-      const prefix = this.#prefixes.get(watcher);
-      if (prefix !== undefined && key !== undefined && !key.startsWith(prefix)) continue;
-      event ??= change.event;
-      watcher.push(event);
-    }
+    if (key === undefined) event = pushTo(this.#tableWatchers.keys(), change, event);
+    else
+      for (const [length, byPrefix] of this.#byPrefixLength) {
+        if (length <= key.length) event = pushTo(byPrefix.get(key.slice(0, length)), change, event);
+      }
     const ofKey = key !== undefined && this.#keyWatchers.size > 0 ? this.#keyWatchers.get(key) : undefined;
-    if (ofKey === undefined) return;
-    for (const watcher of ofKey) {
-      if (watcher.isBehind === true) continue;
-      event ??= change.event;
-      watcher.push(event);
-    }
+    if (ofKey !== undefined) pushTo(ofKey, change, event);
   }
 
   close(error?: RollcallError): void {
-    for (const watcher of [...this.#tableWatchers]) watcher.end(error);
+    for (const watcher of [...this.#tableWatchers.keys()]) watcher.end(error);
     for (const watchers of [...this.#keyWatchers.values()]) {
       for (const watcher of [...watchers]) watcher.end(error);
     }
@@ -150,7 +150,6 @@ export class EventStreams<T> {
 
   #close(watch: EventStream<T>, key: string | undefined): void {
     if (!this.remove(watch, key)) return;
-    this.#prefixes.delete(watch);
     this.#options.quota.used -= 1;
     this.#watches -= 1;
   }
@@ -159,10 +158,26 @@ export class EventStreams<T> {
     return this.#tableWatchers.size === 0 && this.#keyWatchers.size === 0;
   }
 
-  #watchersOf(key: string | undefined): Set<Watcher<T>> {
-    if (key === undefined) return this.#tableWatchers;
-    const watchers = this.#keyWatchers.get(key) ?? new Set();
-    this.#keyWatchers.set(key, watchers);
-    return watchers;
+  #removePrefix(watcher: Watcher<T>): void {
+    const prefix = this.#tableWatchers.get(watcher);
+    if (prefix === undefined) return;
+    const byPrefix = this.#byPrefixLength.get(prefix.length);
+    byPrefix?.delete(prefix, watcher);
+    if (byPrefix?.size === 0) this.#byPrefixLength.delete(prefix.length);
   }
+}
+
+/** Returns the change's event if it has been built by now, so that all watchers share one object. */
+function pushTo<T>(
+  watchers: Iterable<Watcher<T>>,
+  change: { readonly event: T },
+  built: T | undefined,
+): T | undefined {
+  let event = built;
+  for (const watcher of watchers) {
+    if (watcher.isBehind === true) continue;
+    event ??= change.event;
+    watcher.push(event);
+  }
+  return event;
 }

@@ -25,6 +25,7 @@ export type NameEffect =
       readonly definition?: string | undefined;
       readonly details: Clash;
     }
+  | { readonly kind: "resolverTimedOut"; readonly scope: string; readonly name: string }
   /** No registration uses this resolver any more. */
   | { readonly kind: "forgetResolver"; readonly resolver: number };
 

@@ -9,7 +9,7 @@ import type { Contender, Verdict } from "../resolve/types.ts";
 import { Arbiter } from "./arbiter/arbiter.ts";
 import { ArbiterMembership } from "./arbiter/arbiter-membership.ts";
 import { Claimer } from "./arbiter/claimer.ts";
-import { ClashCoordinator, type ResolverOutcome } from "./clash/clash-coordinator.ts";
+import { ClashCoordinator, type ResolverReport } from "./clash/clash-coordinator.ts";
 import { ClashParticipant } from "./clash/clash-participant.ts";
 import { OwnVerdicts } from "./clash/own-verdicts.ts";
 import { SeenClashes } from "./clash/seen-clashes.ts";
@@ -260,7 +260,7 @@ export class NameMachine {
     return this.#owner.prepareExit(pid, reason);
   }
 
-  resolved(clash: string, outcome: ResolverOutcome, nowMs: number): void {
+  resolved(clash: string, outcome: ResolverReport, nowMs: number): void {
     this.#beginStep(nowMs);
     this.#coordinator.resolved(clash, outcome, nowMs);
     this.#finishStep();
@@ -302,7 +302,11 @@ export class NameMachine {
   /** Ends a step: processes changed names and messages to self until none are left. */
   #finishStep(): void {
     const touched = this.#touched;
-    while (this.#processedCount < touched.length || this.#toSelf.length > 0) {
+    while (
+      this.#processedCount < touched.length ||
+      this.#toSelf.length > 0 ||
+      (this.#hasClashed && this.#coordinator.beginNext(this.#context.nowMs))
+    ) {
       while (this.#processedCount < touched.length) {
         this.#processedCount += 1;
         this.#processName(touched[this.#processedCount - 1] as string);

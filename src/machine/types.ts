@@ -1,4 +1,4 @@
-import type { ResolverOutcome } from "../global/clash/clash-coordinator.ts";
+import type { ResolverReport } from "../global/clash/clash-coordinator.ts";
 import type { NameCommand } from "../global/commands/local-commands.ts";
 import type { NameEffect } from "../global/context.ts";
 import type { NameAnswer } from "../global/types.ts";
@@ -83,12 +83,12 @@ export type NodeInput =
   | { readonly kind: "settle"; readonly request: RequestId; readonly only?: readonly NodeId[] }
   /** Broadcasts unsent log entries. Fed at the end of an event-loop turn with a `wrote` effect, and before a user's message. */
   | { readonly kind: "flush" }
-  /** A resolver has finished. Clash ids are unique only within their scope. */
+  /** A resolver is queued, is running or has finished. Clash ids are unique only within their scope. */
   | {
       readonly kind: "resolved";
       readonly scope: string;
       readonly clash: string;
-      readonly outcome: ResolverOutcome;
+      readonly outcome: ResolverReport;
     }
   /** Hands over the arbiter role. Answered once no peer depends on this node any more. */
   | { readonly kind: "retire"; readonly request: RequestId }

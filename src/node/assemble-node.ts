@@ -13,7 +13,7 @@ import { clusterMessages } from "../machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
 import { Callbacks } from "../runtime/callbacks/callbacks.ts";
-import { ResolverTable } from "../runtime/callbacks/resolver-table.ts";
+import { RESOLVER_LINES_PER_MINUTE, ResolverTable } from "../runtime/callbacks/resolver-table.ts";
 import { Failures } from "../runtime/calls/caller-stacks.ts";
 import { Calls } from "../runtime/calls/pending-calls.ts";
 import type { ReplyChannel } from "../runtime/calls/reply.ts";
@@ -293,7 +293,13 @@ function makeCore(
     ...{ drainDeadline: new DrainDeadline(clock, deadlines), roundTrips: new RoundTrips(clock, machine) },
     calls: new Calls(deadlines, aborts, limits.pendingCalls, pending),
     requests: new MachineRequests({ clock, waits, machine, machineDriver, queue, limitErrors, registerMs }),
-    resolvers: new ResolverTable({ callbacks, metadata, counts, logger, resolverMs: limits.resolverMs }),
+    resolvers: new ResolverTable({
+      callbacks,
+      metadata,
+      counts,
+      logger: new LogLimiter(logger, clock, RESOLVER_LINES_PER_MINUTE),
+      resolverMs: limits.resolverMs,
+    }),
     watchQuota: new WatchQuota(aborts, limits.watches, memory.watches),
     sendFailures: new SendFailures(settings.onRefused, counts.messages, logger),
     sender: undefined,

@@ -1,4 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
+import type { ResolverReport } from "../global/clash/clash-coordinator.ts";
 import type { RollcallError } from "../kernel/errors/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { LogLimiter } from "../kernel/logging/log-limiter.ts";
@@ -92,6 +93,9 @@ export class Effects {
       case "resolve":
         this.#resolve(effect);
         return;
+      case "resolverTimedOut":
+        resolvers.timedOut(effect);
+        return;
       case "forgetResolver":
         resolvers.forget(effect.resolver);
         return;
@@ -124,15 +128,11 @@ export class Effects {
 
   #resolve({ clash, definition, details, resolver }: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { machineDriver, resolvers, runQueue } = this.#options.core;
+    const report = (outcome: ResolverReport): void =>
+      machineDriver.feed({ kind: "resolved", scope: details.scope, clash, outcome });
+    report({ kind: "queued" });
     machineDriver.whenIdle(() =>
-      runQueue.runTask(() =>
-        resolvers.run(
-          resolver,
-          details,
-          (outcome) => machineDriver.feed({ kind: "resolved", scope: details.scope, clash, outcome }),
-          definition,
-        ),
-      ),
+      runQueue.runTask(() => resolvers.run(resolver, details, report, definition)),
     );
   }
 

@@ -14,6 +14,7 @@ import {
   toContender,
 } from "../table/name-entry.ts";
 import type { SettledClash } from "../table/name-ops.ts";
+import { ClashQueue } from "./clash-queue.ts";
 
 /** Result of the user's resolver. The runtime has validated its shape; the coordinator checks that the winner is a contender. */
 export type ResolverOutcome =
@@ -28,6 +29,9 @@ export type ResolverOutcome =
   /** The resolver threw or returned an invalid verdict. The coordinator detects timeouts itself. */
   | { readonly kind: "failed" };
 
+/** A resolver's outcome, or its progress: `limits.resolverMs` does not count between `queued` and `running`. */
+export type ResolverReport = ResolverOutcome | { readonly kind: "queued" } | { readonly kind: "running" };
+
 interface Decision extends Resendable {
   readonly clash: string;
   readonly name: string;
@@ -38,7 +42,7 @@ interface Decision extends Resendable {
   promiseCount: number;
   /** Log positions that the promising nodes have applied. The resolver runs only after this node has applied them too. */
   readonly requiredPositions: LogPosition[];
-  /** When the resolver was called. */
+  /** When the resolver was called. Infinity while it waits in the run queue. */
   sinceMs: number;
   verdict: Verdict | undefined;
   /** Earlier attempts with the same contenders. Each doubles the waits, so that an attempt eventually outlasts a slow path. */
@@ -79,6 +83,7 @@ export class ClashCoordinator {
   readonly #resolving = new Map<string, Decision>();
   /** Committed verdicts, by name, that some loser's owner has not applied yet. Its promise stays in force until then. */
   readonly #committed = new Map<string, readonly CommittedVerdict[]>();
+  readonly #queue = new ClashQueue();
   #lastClashId = 0;
 
   constructor(context: NameContext, owner: Owner, scopeResolver: () => number) {
@@ -88,7 +93,7 @@ export class ClashCoordinator {
   }
 
   get size(): number {
-    return this.#decisions.size;
+    return this.#queue.size;
   }
 
   /** Starts, advances or ends the decision for a name. Called whenever the name's entries change. */
@@ -100,6 +105,7 @@ export class ClashCoordinator {
     this.#sweepName(name);
     if (decision === undefined) {
       if (ours) this.#begin(name, visible, nowMs);
+      else this.#queue.remove(name);
       return;
     }
     if (!ours && decision.phase === "pinning" && this.#isPinned(decision)) {
@@ -132,6 +138,13 @@ export class ClashCoordinator {
     }
   }
 
+  /** Begins the decision of a queued clash. Returns false if none can begin. */
+  beginNext(nowMs: number): boolean {
+    const name = this.#queue.takeNext();
+    if (name !== undefined) this.nameTouched(name, nowMs);
+    return name !== undefined;
+  }
+
   /** Forgets verdicts whose losers went down with their nodes. A loser that ends in any other way triggers `nameTouched`. */
   sweep(): void {
     for (const name of this.#committed.keys()) this.#sweepName(name);
@@ -156,9 +169,12 @@ export class ClashCoordinator {
     else if (message.kind === "pinned") this.#onPinned(decision, message, nowMs);
   }
 
-  resolved(clash: string, outcome: ResolverOutcome, nowMs: number): void {
+  resolved(clash: string, report: ResolverReport, nowMs: number): void {
     const decision = this.#resolving.get(clash);
-    if (decision !== undefined) this.#applyOutcome(decision, outcome, nowMs);
+    if (decision === undefined) return;
+    if (report.kind === "queued") decision.sinceMs = Number.POSITIVE_INFINITY;
+    else if (report.kind === "running") decision.sinceMs = nowMs;
+    else this.#applyOutcome(decision, report, nowMs);
   }
 
   tick(nowMs: number): void {
@@ -175,6 +191,11 @@ export class ClashCoordinator {
         case "resolving":
           if (nowMs - decision.sinceMs < this.#context.limits.resolverMs) break;
           this.#context.counts.resolverTimeouts += 1;
+          this.#context.emit({
+            kind: "resolverTimedOut",
+            scope: this.#context.log.scope,
+            name: decision.name,
+          });
           this.#applyOutcome(decision, { kind: "failed" }, nowMs);
           break;
         case "pinning":
@@ -202,6 +223,7 @@ export class ClashCoordinator {
   }
 
   #begin(name: string, visible: readonly NameEntry[], nowMs: number, failures = 0): void {
+    if (!this.#queue.admit(name, visible)) return;
     this.#lastClashId += 1;
     const decision: Decision = {
       clash: `${this.#context.node.self}:${this.#lastClashId}`,
@@ -227,8 +249,13 @@ export class ClashCoordinator {
   }
 
   #end(decision: Decision): void {
-    this.#decisions.delete(decision.name);
+    this.#forget(decision.name);
     for (const entry of decision.contenders) this.#releasePromise(entry.owner, decision.clash, decision.name);
+  }
+
+  #forget(name: string): void {
+    this.#decisions.delete(name);
+    this.#queue.remove(name);
   }
 
   #releasePromise(owner: NodeId, clash: string, name: string): void {
@@ -352,7 +379,7 @@ export class ClashCoordinator {
       this.#restart(decision, this.#context.table.visible(name), nowMs);
       return;
     }
-    this.#decisions.delete(name);
+    this.#forget(name);
     const losers = decision.contenders.filter((contender) => contender !== own);
     this.#context.counts.pins += 1;
     this.#owner.commitKeepNone(entry, losers, notify, this.#toSettledClash(decision, undefined));
@@ -395,7 +422,7 @@ export class ClashCoordinator {
    * @param position the position from which the log of the winner's owner contains the verdict
    */
   #recordCommit(decision: Decision, position: number, nowMs: number): void {
-    this.#decisions.delete(decision.name);
+    this.#forget(decision.name);
     const winner = decision.verdict?.winner;
     const losers = decision.contenders.filter((entry) => entry !== winner);
     const before = this.#committed.get(decision.name) ?? [];

@@ -1,4 +1,4 @@
-import type { ResolverOutcome } from "../../global/clash/clash-coordinator.ts";
+import type { ResolverOutcome, ResolverReport } from "../../global/clash/clash-coordinator.ts";
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
@@ -19,12 +19,15 @@ const EXPECTED_VERDICT =
 /** Handles are never closed, and a program may make a definition for each name. */
 const MAX_DEFINITIONS = 10_000;
 
+/** For each kind of failure, because one faulty resolver can fail in thousands of clashes. */
+export const RESOLVER_LINES_PER_MINUTE = 10;
+
 interface ResolverTableOptions {
   readonly callbacks: Callbacks;
   readonly resolverMs: number;
   readonly metadata: ByteLimit;
   readonly counts: Counts;
-  readonly logger: Logger;
+  readonly logger: Pick<Logger, "warn" | "error">;
 }
 
 /** Stores and runs the clash resolvers. The state machine holds only plain data, so it refers to them by number. */
@@ -67,20 +70,15 @@ export class ResolverTable {
   /**
    * Runs a resolver, or the default resolver if `ref` is no longer known. Never throws.
    *
-   * @param onOutcome called once; synchronously if the resolver is synchronous
+   * @param report gets the outcome, synchronously if the resolver is synchronous. Otherwise it gets `running` first
    * @param definition a typed name whose resolver takes precedence, if this node knows it
    */
-  run(
-    ref: ResolverRef,
-    clash: Clash,
-    onOutcome: (outcome: ResolverOutcome) => void,
-    definition?: string,
-  ): void {
+  run(ref: ResolverRef, clash: Clash, report: (report: ResolverReport) => void, definition?: string): void {
     const defined =
       definition === undefined ? undefined : this.#byDefinition.get(definitionKey(clash.scope, definition));
     const resolver = defined ?? this.get(ref);
-    const onVerdict = (verdict: unknown): void => onOutcome(this.#parseVerdict(verdict, clash));
-    const fail = (error: unknown): void => onOutcome(this.#failed(clash, error));
+    const onVerdict = (verdict: unknown): void => report(this.#parseVerdict(verdict, clash));
+    const fail = (error: unknown): void => report(this.#failed(clash, error));
     const { name, scope } = clash;
     const describe = () => ({
       callback: "resolver",
@@ -93,11 +91,20 @@ export class ResolverTable {
       const verdict = this.#options.callbacks.run({ describe, slowMs: this.#options.resolverMs }, () =>
         resolver(copy),
       );
-      if (verdict instanceof Promise) verdict.then(onVerdict, fail);
-      else onVerdict(verdict);
+      if (verdict instanceof Promise) {
+        report({ kind: "running" });
+        verdict.then(onVerdict, fail);
+      } else onVerdict(verdict);
     } catch (error) {
       fail(error);
     }
+  }
+
+  timedOut({ name, scope }: Pick<Clash, "name" | "scope">): void {
+    this.#options.logger.warn(
+      { name, scope, resolverMs: this.#options.resolverMs },
+      "A resolver took longer than limits.resolverMs. keepOldest decides instead.",
+    );
   }
 
   #parseVerdict(result: unknown, clash: Clash): ResolverOutcome {

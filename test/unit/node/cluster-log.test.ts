@@ -50,3 +50,19 @@ test("ten clashes a minute are logged with their names", () =>
     expect(lines).toHaveLength(10);
     expect(clashes).toEqual(expect.arrayContaining(lines));
   }));
+
+test("a backlog of clashes is decided, and ten resolver timeouts are logged", () =>
+  run(async (sim, [a, b, c], lines) => {
+    sim.partition([a], [b, c]);
+    await sim.sleep(15_000);
+    const resolve = () => new Promise<never>(() => {});
+    const names = Array.from({ length: 1_100 }, (_, index) => `room:${index}`);
+    for (const node of [a, b]) {
+      await Promise.all(names.map((name) => node.names.register(name, node.spawn(), { resolve })));
+      await sim.sleep(1_000);
+    }
+    sim.heal();
+    await sim.sleep(25_000);
+    expect(a.stats().cluster).toMatchObject({ "tables.resolverTimeouts": 1_100, "tables.decisions": 0 });
+    expect(lines.filter((line) => "resolverMs" in line)).toHaveLength(10);
+  }));

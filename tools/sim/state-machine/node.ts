@@ -354,6 +354,7 @@ export class SimulatedNode implements NetworkEndpoint {
       case "nodeEvent":
       case "down":
       case "forgetResolver":
+      case "resolverTimedOut":
       case "log":
         return;
     }

@@ -15,7 +15,11 @@ describe("name conflict coordinator", () => {
   beforeEach(() => {
     context = new FakeNameContext(self);
     ({ recorded } = context);
-    coordinator = new ClashCoordinator(context, { resolverOf: () => 0 } as unknown as Owner, () => 0);
+    coordinator = new ClashCoordinator(
+      context,
+      { definitionOf: () => undefined, resolverOf: () => 0 } as unknown as Owner,
+      () => 0,
+    );
     recorded.apply(self, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
     recorded.apply(c, 1, put("x", { atMs: 3 }));

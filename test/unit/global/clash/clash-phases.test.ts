@@ -18,7 +18,12 @@ const B_WINS = put("x", { id: 1, atMs: 2, supersedes: [{ owner: a, id: 1, how: "
 function setUp(younger = put("x", { atMs: 2 })) {
   const context = new FakeNameContext(a);
   const { recorded } = context;
-  const owner = { resolverOf: () => 0, entry: () => context.table.entryOf(a, "x"), commitKeepNone: vi.fn() };
+  const owner = {
+    definitionOf: () => undefined,
+    resolverOf: () => 0,
+    entry: () => context.table.entryOf(a, "x"),
+    commitKeepNone: vi.fn(),
+  };
   const coordinator = new ClashCoordinator(context, owner as never, () => 0);
   const sent = () => context.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
   const receive = (from: NodeId, kind: string, fields = {}, nowMs = 0) => {
@@ -214,4 +219,27 @@ test("a node that grants a lock for a name conflict tells the coordinator which 
   ];
   expect(context.sent).toMatchObject([[a, { kind: "promised", clash: FIRST, position: 6, known }]]);
   expect(participant.strayPromises).toBe(0);
+});
+
+test("a resolver's time in the run queue does not count", () => {
+  const { context, coordinator, lockAll, tick } = setUp();
+  lockAll();
+  coordinator.resolved(FIRST, { kind: "queued" }, 0);
+  expect(tick(60_000)).toEqual([]);
+  coordinator.resolved(FIRST, { kind: "running" }, 60_000);
+  const timeoutMs = 60_000 + context.limits.resolverMs;
+  expect([timeoutMs - 1, timeoutMs].map(tick)).toEqual([[], ["pin a"]]);
+});
+
+test("queued clashes with a silent node do not delay other clashes", () => {
+  const { coordinator, recorded, sent } = setUp();
+  const clash = (peer: NodeId, sequence: number) => {
+    recorded.apply(a, sequence, put(`name:${sequence}`, { atMs: 1 }));
+    recorded.apply(peer, sequence, put(`name:${sequence}`, { atMs: 2 }));
+    coordinator.nameTouched(`name:${sequence}`, 0);
+  };
+  for (let sequence = 2; sequence <= 1_100; sequence += 1) clash(b, sequence);
+  expect([sent().length, coordinator.size]).toEqual([1_023, 1_100]);
+  clash(c, 1_101);
+  expect(sent()).toEqual(["promise a"]);
 });

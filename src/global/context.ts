@@ -2,7 +2,7 @@ import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeContext } from "../monitor/node-context.ts";
 import type { ScopeLog } from "../replication/scope-log.ts";
-import type { TableEffect } from "../replication/table-event.ts";
+import type { TableChanges, TableEffect } from "../replication/table-event.ts";
 import type { Clash } from "../resolve/types.ts";
 import { ROUND_TRIPS_TO_TIMEOUT } from "./limits.ts";
 import type { NameMessage } from "./messages.ts";
@@ -17,6 +17,11 @@ export type NameEffect =
   | { readonly kind: "exit"; readonly pid: Pid; readonly reason: ExitReason }
   | { readonly kind: "notify"; readonly pid: Pid; readonly notice: Notice }
   | TableEffect<"nameEvent", NameEvent>
+  | {
+      readonly kind: "nameEvents";
+      readonly scope: string;
+      readonly changes: TableChanges<TableEffect<"nameEvent", NameEvent>>;
+    }
   | {
       readonly kind: "resolve";
       readonly clash: string;

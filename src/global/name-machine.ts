@@ -24,6 +24,9 @@ import type { NameEnd, NameOperation, NamePut, SettledClash } from "./table/name
 import { NameTable, type NameTablePort } from "./table/name-table.ts";
 import type { NameEvent } from "./types.ts";
 
+/** A purge of more names reports them in batches. It is the default of `limits.watchQueue`, up to which a watcher takes them all. */
+const LARGE_PURGE = 10_000;
+
 /** State machine for the names (AP) of one scope on one node. */
 export class NameMachine {
   readonly counts: NameCounts = {
@@ -56,6 +59,8 @@ export class NameMachine {
   #processedCount = 0;
   /** Queued messages from this node to itself. */
   readonly #toSelf: NameMessage[] = [];
+  /** Set during a large purge. `batch` holds the entries of the last effect, if that is a batch. */
+  #purge: { readonly end: NameEnd; batch: NameEntry[] | undefined } | undefined;
   #scopeResolver = 0;
   /** False until the first clash, so that the clash coordinator and participant can be skipped. */
   #hasClashed = false;
@@ -242,7 +247,10 @@ export class NameMachine {
 
   peerDown(node: NodeId, reason: ExitReason, nowMs: number): void {
     this.#beginStep(nowMs);
-    this.counts.purged += this.#table.purge(node, { kind: "ended", reason });
+    const end: NameEnd = { kind: "ended", reason };
+    if (this.#table.count(node) > LARGE_PURGE) this.#purge = { end, batch: undefined };
+    this.counts.purged += this.#table.purge(node, end);
+    this.#purge = undefined;
     this.membership.peerDown(node);
     this.#participant.peerDown(node);
     this.#arbiter.peerDown(node, nowMs);
@@ -429,8 +437,26 @@ export class NameMachine {
     );
   }
 
+  /** Emits one effect for the `unregistered` events of the entries that this step adds to the returned array. */
+  #emitBatch(end: NameEnd): NameEntry[] {
+    const { scope } = this.#context.log;
+    const entries: NameEntry[] = [];
+    const at = (index: number) => {
+      const entry = entries[index] as NameEntry;
+      return new LazyTableEffect("nameEvent", scope, entry.name, unregisteredEvent, entry, end);
+    };
+    this.#context.emit({ kind: "nameEvents", scope, changes: { count: () => entries.length, at } });
+    return entries;
+  }
+
   readonly #holderChanged = ({ after, before, end, name }: HolderChange): void => {
     if (!this.watched) return;
+    if (this.#purge?.end === end && before !== undefined && after === undefined) {
+      this.#purge.batch ??= this.#emitBatch(end);
+      this.#purge.batch.push(before);
+      return;
+    }
+    if (this.#purge !== undefined) this.#purge.batch = undefined;
     if (before !== undefined && after !== undefined && sameRegistration(before, after)) {
       if (!before.meta.equals(after.meta)) this.#event(name, heldEvent, after, "updated");
       return;

@@ -81,6 +81,9 @@ export class Effects {
       case "nameEvent":
         scopes.get(effect.scope)?.names.streams.emitIfWatched(effect);
         return;
+      case "nameEvents":
+        scopes.get(effect.scope)?.names.streams.emitAll(effect.changes);
+        return;
       case "groupEvent":
         scopes.get(effect.scope)?.groups.streams.emitIfWatched(effect);
         return;

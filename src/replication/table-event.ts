@@ -7,6 +7,12 @@ export interface TableEffect<Kind, Event> {
   readonly event: Event;
 }
 
+/** Many changes in a row as one effect, so that those that no watcher takes cost nothing. */
+export interface TableChanges<Effect> {
+  count(): number;
+  at(index: number): Effect;
+}
+
 /**
  * Builds its event from an immutable entry only when it is read. A node that goes down can end a million entries in one step, and
  * most watchers want only a few keys, or get a `resync` after the first thousands.

@@ -96,6 +96,10 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     }
   }
 
+  expect(count: number): void {
+    if (this.#readers.length === 0 && count > this.#queue.capacity) this.#drop(count);
+  }
+
   /** Takes back the first event, because the table is still loading. Returns a function that starts the stream anew. */
   postpone(): () => void {
     this.#clear();
@@ -108,7 +112,11 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
 
   /** Drops the queued events. The reader gets a `resync` in their place. */
   evict(): void {
-    if (this.#queue.length >= LONG_QUEUE) {
+    this.#drop(this.#queue.length);
+  }
+
+  #drop(count: number): void {
+    if (count >= LONG_QUEUE) {
       this.#resyncDelay ??= deferred();
       this.#budget.afterFullTurn(() => this.#endResyncDelay());
     }

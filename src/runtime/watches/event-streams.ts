@@ -2,6 +2,7 @@ import type { AbortListeners } from "../../kernel/abort-listeners.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
+import type { TableChanges } from "../../replication/table-event.ts";
 import type { Selector } from "../types.ts";
 import { EventStream } from "./event-stream.ts";
 import type { WatchBudget } from "./watch-budget.ts";
@@ -11,6 +12,8 @@ export interface Watcher<T> {
   /** True while it ignores events, because it will get the whole state instead. */
   readonly isBehind?: boolean;
   push(event: T): void;
+  /** Announces that this many events follow at once. */
+  expect?(count: number): void;
   /** Called when no more events will follow. */
   end(error?: RollcallError): void;
 }
@@ -139,6 +142,20 @@ export class EventStreams<T> {
       }
     const ofKey = key !== undefined && this.#keyWatchers.size > 0 ? this.#keyWatchers.get(key) : undefined;
     if (ofKey !== undefined) pushTo(ofKey, change, event);
+  }
+
+  /** Like `emitIfWatched` for each change, but builds no events for a watcher of the whole table that they would overflow. */
+  emitAll(changes: TableChanges<{ readonly key: string; readonly event: T }>): void {
+    const count = changes.count();
+    // A waiting reader takes the first event without a queue.
+    this.emitIfWatched(changes.at(0));
+    let behind = 0;
+    for (const watcher of this.#byPrefixLength.get(0)?.get("") ?? []) {
+      watcher.expect?.(count - 1);
+      if (watcher.isBehind === true) behind += 1;
+    }
+    if (behind === this.#tableWatchers.size + this.#keyWatchers.size) return;
+    for (let index = 1; index < count; index += 1) this.emitIfWatched(changes.at(index));
   }
 
   close(error?: RollcallError): void {

@@ -153,7 +153,7 @@ export class SimulatedNode implements NetworkEndpoint {
   }
 
   #stepStateMachine(input: NodeInput): void {
-    const effects = this.stateMachine.step(input, this.clock.now());
+    const effects = this.stateMachine.step(input, this.clock.now()).flatMap(unbatched);
     this.#environment.afterStateTransition(this, input, effects);
     for (const effect of effects) this.#applySideEffect(effect);
     this.#environment.afterSideEffectsApplied(this, input);
@@ -350,6 +350,7 @@ export class SimulatedNode implements NetworkEndpoint {
         return;
       case "notify":
       case "nameEvent":
+      case "nameEvents":
       case "groupEvent":
       case "nodeEvent":
       case "down":
@@ -433,4 +434,10 @@ export class SimulatedNode implements NetworkEndpoint {
     if (this.clock.isDrifting) this.#environment.triggeredFaultKinds.add("drift");
     this.enqueueInput({ kind: "tick" });
   };
+}
+
+/** The invariants check one event at a time. */
+function unbatched(effect: NodeEffect): NodeEffect | NodeEffect[] {
+  if (effect.kind !== "nameEvents") return effect;
+  return Array.from({ length: effect.changes.count() }, (_, index) => effect.changes.at(index));
 }

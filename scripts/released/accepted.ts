@@ -40,6 +40,10 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
   "test/real/examples/todo-lists.test.ts": {
     "the todo example with*": "It expects no warning after a kill. A lost node is now logged.",
   },
+  "test/unit/lease/quorum/acquisition.test.ts": {
+    "a waiter for a lease a node with many waiters polls less often":
+      "A long queue for one name no longer slows the polls of a node's first waiters. Many names still do.",
+  },
   "test/unit/lease/quorum/quorum-replies.test.ts": {
     "releasing a lease notifies waiters only after all servers reply, if servers disagree on who is next":
       "A stopping node never got the last reply, so the first waiter missed its turn.",

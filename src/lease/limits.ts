@@ -40,8 +40,8 @@ export const BACKOFF_MS = { first: 4, last: 64 } as const;
 
 /**
  * A waiter's polling interval, in milliseconds: `next` for the first waiter, plus `perPlace` for each waiter ahead of it, and at
- * least `perWaiter` times the number of waiters on its node. Polling detects dead waiters and recovers from lost release
- * notifications.
+ * least `perWaiter` times the number of waiters on its node. A node's first waiter for a name counts only such first waiters.
+ * Polling detects dead waiters, recovers from lost release notifications, and restores tickets that a server has dropped.
  */
 export const POLL_MS = { next: 500, perPlace: 250, perWaiter: 1 } as const;
 

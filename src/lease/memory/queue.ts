@@ -1,3 +1,5 @@
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { lowerBound } from "../../kernel/collections/lower-bound.ts";
 import { compareText } from "../../kernel/ids.ts";
 import { RESERVATION_MS, WAITERS_PER_NAME } from "../limits.ts";
 import type { QueuePosition, SessionId } from "../requests.ts";
@@ -18,7 +20,10 @@ export interface QueueDump {
 /** The waiters for one name on one server. */
 export class WaiterQueue {
   readonly #isLive: (session: SessionId) => boolean;
+  /** In queue order. */
   #waiters: Waiter[] = [];
+  /** The same waiters, by session and claim. */
+  readonly #bySession = new Map<SessionId, Map<number, Waiter>>();
   #reservation: { readonly waiter: Waiter; readonly untilMs: number } | undefined;
 
   constructor(isLive: (session: SessionId) => boolean) {
@@ -41,7 +46,9 @@ export class WaiterQueue {
   }
 
   load({ reservation, waiters }: QueueDump, offsetMs: number): void {
-    this.#waiters = waiters.map((waiter) => ({ ...waiter }));
+    this.#waiters = [];
+    this.#bySession.clear();
+    for (const waiter of waiters) this.#insert({ ...waiter });
     const waiter = reservation === undefined ? undefined : this.#waiters[reservation.index];
     this.#reservation =
       reservation === undefined || waiter === undefined
@@ -54,30 +61,38 @@ export class WaiterQueue {
     this.dropDead();
     const known = this.#find(session, claim);
     if (known !== undefined) {
-      known.ticket = Math.max(known.ticket, ticket);
+      if (ticket <= known.ticket) return;
+      this.#waiters.splice(this.#indexOf(known), 1);
+      known.ticket = ticket;
+      this.#insert(known);
     } else {
       if (this.#waiters.length >= WAITERS_PER_NAME) return;
       const next = (this.#waiters.at(-1)?.ticket ?? 0) + 1;
-      this.#waiters.push({ session, claim, ticket: ticket > 0 ? ticket : next });
+      this.#insert({ session, claim, ticket: ticket > 0 ? ticket : next });
     }
-    this.#waiters.sort(compareWaiters);
   }
 
   /** Removes waiters whose session has ended. */
   dropDead(): void {
-    this.#remove((waiter) => !this.#isLive(waiter.session));
+    for (const [session, claims] of this.#bySession) {
+      if (this.#isLive(session)) continue;
+      this.#waiters = this.#waiters.filter((waiter) => waiter.session !== session);
+      for (const waiter of claims.values()) this.#forget(waiter);
+    }
   }
 
   leave(session: SessionId, claim: number): void {
-    this.#remove((waiter) => waiter.session === session && waiter.claim === claim);
+    const waiter = this.#find(session, claim);
+    if (waiter === undefined) return;
+    this.#waiters.splice(this.#indexOf(waiter), 1);
+    this.#forget(waiter);
   }
 
   position(session: SessionId, claim: number): QueuePosition {
-    const index = this.#waiters.findIndex((waiter) => waiter.session === session && waiter.claim === claim);
-    const waiter = this.#waiters[index];
+    const waiter = this.#find(session, claim);
     return waiter === undefined
       ? { ticket: undefined, ahead: this.#waiters.length }
-      : { ticket: waiter.ticket, ahead: index };
+      : { ticket: waiter.ticket, ahead: this.#indexOf(waiter) };
   }
 
   /** Returns the waiter that the free name is reserved for, and the time left on the reservation. */
@@ -99,19 +114,30 @@ export class WaiterQueue {
    * died, and the others would otherwise wait for each of them in turn. A waiter that is still alive returns with its ticket.
    */
   #skipSession(session: SessionId): void {
-    for (let first = this.#waiters[0]; first?.session === session; first = this.#waiters[0]) {
-      this.leave(session, first.claim);
-    }
+    let count = 0;
+    while (this.#waiters[count]?.session === session) count += 1;
+    for (const waiter of this.#waiters.splice(0, count)) this.#forget(waiter);
   }
 
-  #remove(isGone: (waiter: Waiter) => boolean): void {
-    if (!this.#waiters.some(isGone)) return;
-    this.#waiters = this.#waiters.filter((waiter) => !isGone(waiter));
-    if (this.#reservation !== undefined && isGone(this.#reservation.waiter)) this.#reservation = undefined;
+  #insert(waiter: Waiter): void {
+    this.#waiters.splice(this.#indexOf(waiter), 0, waiter);
+    getOrCreate(this.#bySession, waiter.session, () => new Map()).set(waiter.claim, waiter);
+  }
+
+  /** Drops the index entry and the reservation of a waiter that has left the queue. */
+  #forget(waiter: Waiter): void {
+    const claims = this.#bySession.get(waiter.session);
+    claims?.delete(waiter.claim);
+    if (claims?.size === 0) this.#bySession.delete(waiter.session);
+    if (this.#reservation?.waiter === waiter) this.#reservation = undefined;
+  }
+
+  #indexOf(waiter: Waiter): number {
+    return lowerBound(this.#waiters, (other) => compareWaiters(other, waiter) < 0);
   }
 
   #find(session: SessionId, claim: number): Waiter | undefined {
-    return this.#waiters.find((waiter) => waiter.session === session && waiter.claim === claim);
+    return this.#bySession.get(session)?.get(claim);
   }
 }
 

@@ -3,6 +3,7 @@ import { POLL_MS } from "../limits.ts";
 import { type AcquireResult, ownerOf } from "../requests.ts";
 import { Ballot, type BallotWin } from "./ballot.ts";
 import { Command, type CommandPort } from "./command.ts";
+import type { LocalWaiter } from "./local-waiters.ts";
 import type { ServerLink } from "./server-link.ts";
 import { tallyOf } from "./tally.ts";
 import type { BallotSlot } from "./window.ts";
@@ -23,10 +24,11 @@ interface AcquisitionOptions {
  * A waiter has a ticket on each server, numbered as in the bakery algorithm: it takes the highest number that any server gave it,
  * and sends that number to all servers. Once a majority has it, every later waiter gets a higher number.
  */
-export class Acquisition extends Command {
+export class Acquisition extends Command implements LocalWaiter {
   /** True if this command queues while the name is held. */
   readonly isWaiting: boolean;
-  readonly #claim: number;
+  readonly claim: number;
+  ticket = 0;
   readonly #options: AcquisitionOptions;
   #ballot: Ballot | undefined;
   /** This command's slot in the ballot window. Set while it waits for a ballot or runs one. */
@@ -34,12 +36,13 @@ export class Acquisition extends Command {
   /** When the last ballot began. */
   #ballotStartMs = 0;
   #tries = 0;
-  #ticket = 0;
+  /** True while the servers agree on the ticket, and the command only waits for its next poll. */
+  #isIdle = false;
   #isMyTurn = false;
 
   constructor(port: CommandPort, claim: number, options: AcquisitionOptions) {
     super(port, options.command, options.name, options.timeoutMs);
-    this.#claim = claim;
+    this.claim = claim;
     this.#options = options;
     this.isWaiting = options.wait;
     this.waitsForQuorum = options.wait;
@@ -54,17 +57,19 @@ export class Acquisition extends Command {
     if (this.#slot === undefined) this.attempt();
   }
 
+  becameFirst(): void {
+    if (this.#isIdle) this.wakeAfter(this.#pollMs(0, true), () => this.attempt());
+  }
+
   protected giveUp(): void {
-    const claim = this.#claim;
-    const { name, wait } = this.#options;
     this.#ballot?.giveUp(true);
     this.#releaseSlot();
-    if (!wait) return;
-    for (const link of this.port.links) link.queueRelease({ name, claim, leave: true });
+    if (this.isWaiting) this.port.leaveQueue(this.name, this.claim);
   }
 
   attempt(): void {
     this.cancelWake();
+    this.#isIdle = false;
     const isUrgent = this.#isMyTurn || !this.#options.wait;
     this.#slot ??= this.port.window.enter(() => this.#startBallot(), isUrgent);
   }
@@ -79,9 +84,9 @@ export class Acquisition extends Command {
     this.#isMyTurn = false;
     this.#ballotStartMs = core.now.monotonicMs;
     this.#tries += 1;
-    const claim = this.#claim;
+    const claim = this.claim;
     const { name, value, wait } = this.#options;
-    const ticket = wait ? this.#ticket : undefined;
+    const ticket = wait ? this.ticket : undefined;
     // On a retry, ask one server first to avoid split votes. Waiters do not need this, because the queue orders them.
     const oneFirst = !wait && this.#tries > 1;
     const ballot: Ballot = new Ballot({
@@ -90,7 +95,10 @@ export class Acquisition extends Command {
       askOneFirst: oneFirst,
       links: oneFirst ? serverOrderFor(name, links) : links,
       onRound: () => this.wakeAfter(core.requestMs, () => this.#onLost(ballot)),
-      onResult: (link, result) => this.#noteSpace(link, result),
+      onResult: (link, result) => {
+        this.#noteSpace(link, result);
+        this.#noteLateTicket(result);
+      },
       onWon: (won) => this.#onWon(ballot, won),
       onLost: () => this.#onLost(ballot),
       onLate: (link, session) => this.port.held.onLateReply({ name, claim }, link, session),
@@ -104,6 +112,14 @@ export class Acquisition extends Command {
       this.fullServers ??= new Map();
       this.fullServers.set(link, result.reason);
     } else this.fullServers?.delete(link);
+  }
+
+  /** A ballot is lost before the last server replies. With another ticket, that server would reserve the name out of turn. */
+  #noteLateTicket(result: AcquireResult): void {
+    if (!this.#isIdle || this.hasEnded || !isRefused(result)) return;
+    if (result.ticket === undefined || result.ticket === this.ticket) return;
+    this.port.waiters.raiseTicket(this, result.ticket);
+    this.attempt();
   }
 
   #releaseSlot(): void {
@@ -120,7 +136,7 @@ export class Acquisition extends Command {
       this.#onLost(ballot);
       return;
     }
-    const claim = this.#claim;
+    const claim = this.claim;
     const { name, value } = this.#options;
     this.#releaseSlot();
     this.end();
@@ -143,18 +159,29 @@ export class Acquisition extends Command {
   #waitInQueue(results: readonly AcquireResult[]): void {
     const refused = results.filter(isRefused);
     const tickets = refused.map(({ ticket }) => ticket ?? 0);
-    this.#ticket = Math.max(this.#ticket, ...tickets);
+    this.port.waiters.raiseTicket(this, Math.max(0, ...tickets));
     // Retry soon if a server granted the vote (and so reported no ticket), or must be told the higher ticket number.
-    const isInPlace = refused.length === results.length && tickets.every((ticket) => ticket === this.#ticket);
+    const isInPlace = refused.length === results.length && tickets.every((ticket) => ticket === this.ticket);
     const ahead = Math.max(0, ...refused.map((result) => result.ahead));
     const leftMs = Math.max(0, ...refused.map((result) => result.leftMs));
-    const queuePollMs = Math.min(POLL_MS.next + ahead * POLL_MS.perPlace, this.port.core.times.renewEveryMs);
-    const pollMs = Math.max(queuePollMs, this.port.waiters() * POLL_MS.perWaiter);
     // Notify the waiter that the name is reserved for. It may not know, because the queue has changed since the release.
     const next = refused.flatMap((result) => (result.kind === "reserved" ? [ownerOf(result.next)] : []));
     for (const owner of new Set(next)) this.port.notifyWaiter(owner, this.name);
-    if (this.#isMyTurn || !isInPlace) this.#retry();
-    else this.wakeAfter(Math.min(pollMs, leftMs + 1), () => this.attempt());
+    if (this.#isMyTurn || !isInPlace) {
+      this.#retry();
+      return;
+    }
+    this.#isIdle = true;
+    const isFirst = this.port.waiters.first(this.name) === this;
+    const pollMs = this.#pollMs(ahead, isFirst);
+    // Only the first waiter watches for the end of the holder's session, or of the reservation.
+    this.wakeAfter(isFirst ? Math.min(pollMs, leftMs + 1) : pollMs, () => this.attempt());
+  }
+
+  #pollMs(ahead: number, isFirst: boolean): number {
+    const { core, waiters } = this.port;
+    const queuePollMs = Math.min(POLL_MS.next + ahead * POLL_MS.perPlace, core.times.renewEveryMs);
+    return Math.max(queuePollMs, (isFirst ? waiters.names : waiters.size) * POLL_MS.perWaiter);
   }
 
   #identifyHolder(results: readonly AcquireResult[]): void {
@@ -186,7 +213,7 @@ export class Acquisition extends Command {
   #retry(): void {
     // Retry servers that reply with errors too, because nothing signals when they recover.
     this.lacksQuorumOfReplies(this.#ballotStartMs);
-    this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.#claim}`), () => this.attempt());
+    this.wakeAfter(this.port.core.backoffMs(this.#tries, `${this.claim}`), () => this.attempt());
   }
 }
 

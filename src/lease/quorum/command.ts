@@ -2,6 +2,7 @@ import type { Vote } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { HeldNames } from "./held-names.ts";
 import type { HolderQueries } from "./holder-queries.ts";
+import type { LocalWaiters } from "./local-waiters.ts";
 import { connectedAtMs, quorumExpectedAtMs, quorumOf } from "./quorum-status.ts";
 import type { ServerLink } from "./server-link.ts";
 import type { Refusal } from "./types.ts";
@@ -19,8 +20,9 @@ export interface CommandPort {
   readonly held: HeldNames;
   readonly holderQueries: HolderQueries;
   readonly window: BallotWindow;
-  /** Returns the number of this node's commands that are queued for a name. */
-  waiters(): number;
+  readonly waiters: LocalWaiters;
+  /** Takes the claim out of the servers' queues, and notifies the next waiter. */
+  leaveQueue(name: string, claim: number): void;
   /** Notifies the node that the name is reserved for. */
   notifyWaiter(owner: string, name: string): void;
   /** Called when the command has finished. */

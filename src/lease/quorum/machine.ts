@@ -1,5 +1,4 @@
 import { HashTable } from "../../kernel/collections/hash-table.ts";
-import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import type { Now } from "../../kernel/time/clock.ts";
 import { ownerOf, type SessionId } from "../requests.ts";
 import { Acquisition } from "./acquisition.ts";
@@ -7,6 +6,7 @@ import type { Command, CommandPort } from "./command.ts";
 import { QuorumCore, type QuorumOptions } from "./core.ts";
 import { type HeldName, HeldNames } from "./held-names.ts";
 import { HolderQueries } from "./holder-queries.ts";
+import { LocalWaiters } from "./local-waiters.ts";
 import { Lookup } from "./lookup.ts";
 import { quorumOf } from "./quorum-status.ts";
 import { Recovery } from "./recovery.ts";
@@ -28,11 +28,11 @@ export class QuorumMachine {
   readonly #recovery: Recovery;
   readonly #holderQueries: HolderQueries;
   readonly #commands = new HashTable<number, Command>();
-  /** Queued acquisitions, by name. */
-  readonly #waiting = new SetsByKey<string, Acquisition>();
+  readonly #waiters = new LocalWaiters();
+  /** The nodes and names notified in this step. Each item of a reply may name the same next waiter. */
+  #notified: Set<string> | undefined;
   readonly #port: CommandPort;
   readonly #window = new BallotWindow();
-  #waiters = 0;
   #closed = false;
 
   constructor(options: QuorumOptions) {
@@ -45,7 +45,6 @@ export class QuorumMachine {
     this.#holderQueries = new HolderQueries(core, this.#held);
     const ended = (command: Command): void => this.#onCommandEnded(command);
     const passOn = (owner: string, name: string): void => this.#notifyWaiter(owner, name);
-    const waiters = (): number => this.#waiters;
     const window = this.#window;
     this.#port = {
       core,
@@ -53,7 +52,8 @@ export class QuorumMachine {
       held: this.#held,
       holderQueries: this.#holderQueries,
       window,
-      waiters,
+      waiters: this.#waiters,
+      leaveQueue: (name, claim) => this.#releaseVotes({ name, claim }, () => {}),
       notifyWaiter: passOn,
       ended,
     };
@@ -107,6 +107,7 @@ export class QuorumMachine {
       this.#window.admit();
       for (const link of this.#links) link.endStep();
     }
+    this.#notified = undefined;
     return this.#core.takeEffects();
   }
 
@@ -142,7 +143,7 @@ export class QuorumMachine {
         this.#holderQueries.answer(input.question, input.holds);
         return;
       case "yourTurn":
-        for (const waiting of [...this.#waiting.get(input.name)]) waiting.yourTurn();
+        this.#waiters.first(input.name)?.yourTurn();
         return;
       case "together":
         for (const item of input.inputs) this.#handleInput(item);
@@ -195,17 +196,13 @@ export class QuorumMachine {
 
   #begin(command: Command): void {
     this.#commands.set(command.id, command);
-    if (command instanceof Acquisition && command.isWaiting) {
-      this.#waiting.add(command.name, command);
-      this.#waiters += 1;
-    }
+    if (command instanceof Acquisition && command.isWaiting) this.#waiters.add(command);
     command.attempt();
   }
 
   #onCommandEnded(command: Command): void {
     this.#commands.delete(command.id);
-    if (command instanceof Acquisition && command.isWaiting && this.#waiting.delete(command.name, command))
-      this.#waiters -= 1;
+    if (command instanceof Acquisition && command.isWaiting) this.#waiters.delete(command);
   }
 
   /** Drops expired names for good and releases their votes, so that waiters need not wait for the session to end. */
@@ -253,6 +250,9 @@ export class QuorumMachine {
         // soon.
         if (reservations.get(owner) === needed) this.#notifyWaiter(owner, name);
       }
+      // The servers drop the waiters of a node that missed its turn, and then name no next waiter.
+      if (gone === needed && reservations === undefined && this.#waiters.first(name) !== undefined)
+        this.#notifyWaiter(this.#core.owner, name);
       if ((gone !== needed && gone < this.#links.length) || reservations === undefined) return;
       // Servers that order the waiters differently reserve the name for different ones. They agree once those waiters have
       // retried. Do not wait for the last reply: that server may be down, and a stopping node waits only for a majority.
@@ -263,6 +263,10 @@ export class QuorumMachine {
   }
 
   #notifyWaiter(owner: string, name: string): void {
+    const key = `${owner} ${name}`;
+    this.#notified ??= new Set();
+    if (this.#notified.has(key)) return;
+    this.#notified.add(key);
     // Defer a local notification, because the caller may itself be one of the waiters, in the middle of an operation.
     if (owner === this.#core.owner) this.#core.after(0, () => this.#handleInput({ kind: "yourTurn", name }));
     else this.#core.emit({ kind: "passOn", owner, name });

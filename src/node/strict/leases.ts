@@ -68,7 +68,7 @@ export class Leases implements LeaseHost, CommandTable {
   readonly #questions = new Map<number, NodeId>();
   #waiters = 0;
   /** Registrations that have not started, because `MAX_IN_FLIGHT` others are in flight. */
-  readonly #queue = new Set<RegisterCommand>();
+  readonly #queue = new HashTable<number, RegisterCommand>();
   /** The number of registrations in flight, excluding those with `wait`. */
   #inFlight = 0;
   /** True while a batch of registrations is cancelled. No queued registration starts, since it may be cancelled next. */
@@ -130,7 +130,7 @@ export class Leases implements LeaseHost, CommandTable {
     this.#requestsByPid.add(request.process.pid, command);
     if (isWaiting) this.#waiters += 1;
     if (isWaiting || (this.#queue.size === 0 && this.#inFlight < MAX_IN_FLIGHT)) this.#begin(command);
-    else this.#queue.add(command);
+    else this.#queue.set(id, command);
     return command.promise;
   }
 
@@ -275,7 +275,7 @@ export class Leases implements LeaseHost, CommandTable {
     this.#registering.delete(command);
     this.#quota.releaseRequest(registering.request);
     this.#requestsByPid.delete(registering.request.process.pid, registering);
-    this.#queue.delete(registering);
+    this.#queue.delete(command);
     if (!registering.hasBegun || registering.request.isWaiting) return;
     this.#inFlight -= 1;
     this.#beginNext();
@@ -319,9 +319,11 @@ export class Leases implements LeaseHost, CommandTable {
 
   #beginNext(): void {
     if (this.#isAbandoning) return;
-    for (const next of this.#queue) {
-      if (this.#inFlight >= MAX_IN_FLIGHT) return;
-      this.#queue.delete(next);
+    while (this.#inFlight < MAX_IN_FLIGHT) {
+      const id = this.#queue.firstKey();
+      const next = id === undefined ? undefined : this.#queue.get(id);
+      if (next === undefined) return;
+      this.#queue.delete(next.id);
       this.#begin(next);
     }
   }

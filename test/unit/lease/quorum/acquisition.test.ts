@@ -213,7 +213,7 @@ describe("a waiter for a lease", () => {
     const commands = Array.from({ length: POLL_MS.next + 99 }, (_, index) => index + 2);
     script.step({
       kind: "together",
-      inputs: commands.map((command) => acquire({ command, name: "y", wait: true })),
+      inputs: commands.map((command) => acquire({ command, name: `y${command}`, wait: true })),
     });
     script.vote(0, held(RIVAL, 1));
     script.step({ kind: "together", inputs: commands.map((command) => ({ kind: "cancel", command })) });

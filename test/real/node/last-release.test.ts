@@ -173,5 +173,32 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
         expect((await waiting).token).toBeGreaterThan(token);
       },
     );
+
+    test.each(["JetStream", "Redis"] as const)(
+      `a ${second} node shares a strict name's queue on %s`,
+      async (store) => {
+        const [a, b] = [await start(first, store), await start(second, store)];
+        await eventually(() => [a, b].every((node) => node.nodes().length === 2));
+        // Opens the session, so that the node sends each later request at once.
+        await b.strictNames.register("other", b.spawn(), WAIT);
+        const held = await a.strictNames.register("stock", a.spawn(), WAIT);
+        const waiters = [b, a, a, b, b, a, b, a];
+        const served: number[] = [];
+        const turns: Promise<void>[] = [];
+        for (const [index, node] of waiters.entries()) {
+          const turn = node.strictNames.register("stock", node.spawn(), WAIT).then((lease) => {
+            served.push(index);
+            return lease.release();
+          });
+          turns.push(turn);
+          // The server answers in order, so the waiter has its ticket after this refusal.
+          await expect(node.strictNames.register("stock", node.spawn())).rejects.toMatchObject({
+            code: "NAME_TAKEN",
+          });
+        }
+        await Promise.all([held.release(), ...turns]);
+        expect(served).toEqual([...waiters.keys()]);
+      },
+    );
   });
 });

@@ -18,6 +18,7 @@ import { registrations } from "./benchmarks/registrations.ts";
 import { serviceRows } from "./benchmarks/services.ts";
 import { socketIoRows } from "./benchmarks/socket-io.ts";
 import { coldStrictPairs, contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
+import { strictQueues } from "./benchmarks/strict-queues.ts";
 import { topicRows } from "./benchmarks/topics.ts";
 import type { Benchmark, Contestant } from "./contest.ts";
 
@@ -55,6 +56,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   coldStrictPairs,
   strictThroughput,
   contenders,
+  ...strictQueues,
   ...objectMoves,
 ];
 

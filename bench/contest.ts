@@ -62,6 +62,8 @@ export interface Wanted {
 export interface Servers {
   /** More lines of the configuration of nats-server. */
   readonly natsConfig?: string;
+  /** Enables JetStream on the nats-server. */
+  readonly jetstream?: boolean;
   /** How many redis-servers, which others use too. The nodes keep their strict names there. */
   readonly redis?: number;
   /** False: the nodes do not use the redis-servers. */

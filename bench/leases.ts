@@ -11,6 +11,8 @@ export const patientLogger: Logger = {
   debug() {},
   info() {},
   warn(details, message) {
+    // The benchmarks run JetStream on one server on purpose.
+    if ("warning" in details && String(details.warning).includes("only one NATS server")) return;
     if (!message.startsWith("Strict names are not available yet")) console.error(message, details);
   },
   error: (details, message) => console.error(message, details),

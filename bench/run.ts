@@ -156,7 +156,10 @@ async function startProcesses(
   label: string,
   spare?: SpareWorkers,
 ): Promise<Side> {
-  const nats = await NatsServer.start({ config: servers.natsConfig ?? "" });
+  const nats = await NatsServer.start({
+    config: servers.natsConfig ?? "",
+    jetstream: servers.jetstream === true,
+  });
   try {
     const crew = await Crew.start({
       program: build.worker,

@@ -9,12 +9,14 @@ import { percentile } from "../results/statistics.ts";
 
 /** What we use of package `redlock`, which has no types. */
 interface Redlock {
+  /** -1: without end. Read before each retry. */
+  retryCount: number;
   lock(resource: string, ttlMs: number): Promise<{ unlock(): Promise<void> }>;
 }
 
-const SERVERS = 3;
+export const SERVERS = 3;
 const MAJORITY = 2;
-const TTL_MS = 10_000;
+export const TTL_MS = 10_000;
 const IN_FLIGHT = 64;
 const CONTENDERS = 16;
 
@@ -24,7 +26,7 @@ const PATIENCE_MS = 60_000;
 /** Takes a name and gives it back. */
 type Pair = (name: string) => Promise<void>;
 
-function part(send: (round: Round) => Promise<Findings | undefined>): Part {
+export function part(send: (round: Round) => Promise<Findings | undefined>): Part {
   return {
     async prepare() {},
     send: async (round) => (await send(round)) ?? {},
@@ -34,7 +36,7 @@ function part(send: (round: Round) => Promise<Findings | undefined>): Part {
 }
 
 /** @param enableAutoPipelining helps concurrent commands, and only delays a single one */
-async function connectAll(
+export async function connectAll(
   { redisUrls, keep }: Place,
   enableAutoPipelining = false,
 ): Promise<readonly Redis[]> {
@@ -45,7 +47,7 @@ async function connectAll(
 }
 
 /** @param patient whether it tries for as long as it takes. Delays are the package's own */
-function redlockOn(clients: readonly Redis[], patient: boolean): Redlock {
+export function redlockOn(clients: readonly Redis[], patient: boolean): Redlock {
   const Constructor = createRequire(import.meta.url)("redlock") as new (
     clients: readonly Redis[],
     options?: object,

@@ -59,6 +59,8 @@ export class NameMachine {
   #processedCount = 0;
   /** Queued messages from this node to itself. */
   readonly #toSelf: NameMessage[] = [];
+  /** Number of messages in `#toSelf` that have been handled. */
+  #handledCount = 0;
   /** Set during a large purge. `batch` holds the entries of the last effect, if that is a batch. */
   #purge: { readonly end: NameEnd; batch: NameEntry[] | undefined } | undefined;
   #scopeResolver = 0;
@@ -319,7 +321,12 @@ export class NameMachine {
         this.#processedCount += 1;
         this.#processName(touched[this.#processedCount - 1] as string);
       }
-      const next = this.#toSelf.shift();
+      const next = this.#toSelf[this.#handledCount];
+      this.#handledCount += 1;
+      if (this.#handledCount >= this.#toSelf.length) {
+        this.#toSelf.length = 0;
+        this.#handledCount = 0;
+      }
       if (next !== undefined) this.#message(this.#context.node.self, next);
     }
     if (this.#processedCount > 0) {
@@ -450,6 +457,8 @@ export class NameMachine {
   }
 
   readonly #holderChanged = ({ after, before, end, name }: HolderChange): void => {
+    // `#processName` is skipped for a name that has a single entry.
+    this.#localCommands.wake(name);
     if (!this.watched) return;
     if (this.#purge?.end === end && before !== undefined && after === undefined) {
       this.#purge.batch ??= this.#emitBatch(end);

@@ -163,7 +163,7 @@ export interface NameReader {
   /** Returns the live registrations of a name. There are several while a clash is being resolved. */
   visible(name: string): readonly { readonly owner: NodeId; readonly serial: number }[];
   list(prefix?: string): readonly Registration[];
-  count(node?: NodeId): number;
+  count(node?: NodeId, prefix?: string): number;
   namesOf(pid: Pid): readonly string[];
 }
 

@@ -4,6 +4,7 @@ import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { type Resendable, takeRetry } from "../../monitor/retries.ts";
 import { isOverdue, type NameContext } from "../context.ts";
 import { MAX_WAITING_CLAIMS, MIN_QUEUED_MS } from "../limits.ts";
+import { LogWaiters } from "../log-waiters.ts";
 import type { ClaimMessage } from "../messages.ts";
 import { type EntryRef, pidOf, sameRegistration } from "../table/name-entry.ts";
 import type { Superseded } from "../table/name-ops.ts";
@@ -60,7 +61,7 @@ export class Arbiter {
   readonly #claimer: LocalClaimer;
   readonly #queues = new HashTable<string, ClaimQueue>();
   /** Names whose queues wait for a log to be applied further. */
-  readonly #namesAwaitingLog = new Set<string>();
+  readonly #namesAwaitingLog = new LogWaiters<string>();
   /** Number of waiting claims, over all names. */
   #waitingCount = 0;
 
@@ -160,11 +161,9 @@ export class Arbiter {
   /** Resumes the queues that were waiting for the log of `owner` to reach `position`. */
   logAdvanced(owner: NodeId, position: number, nowMs: number): void {
     if (this.#namesAwaitingLog.size === 0) return;
-    for (const name of this.#namesAwaitingLog) {
+    for (const name of this.#namesAwaitingLog.takeReached(owner, position)) {
       const queue = this.#queues.get(name);
-      const awaited = queue?.awaitedLog;
-      if (queue === undefined || awaited === undefined) this.#namesAwaitingLog.delete(name);
-      else if (awaited.owner === owner && position >= awaited.position)
+      if (queue?.awaitedLog?.owner === owner && position >= queue.awaitedLog.position)
         this.#onLogCaughtUp(name, queue, nowMs);
     }
   }
@@ -228,7 +227,7 @@ export class Arbiter {
 
   #awaitLog(name: string, queue: ClaimQueue, awaited: NonNullable<ClaimQueue["awaitedLog"]>): void {
     queue.awaitedLog = awaited;
-    this.#namesAwaitingLog.add(name);
+    this.#namesAwaitingLog.set(name, awaited.owner, awaited.position);
   }
 
   #onLogCaughtUp(name: string, queue: ClaimQueue, nowMs: number): void {
@@ -399,7 +398,7 @@ export class Arbiter {
   #deleteIfEmpty(name: string, queue: ClaimQueue): void {
     if (queue.granted !== undefined || queue.claims.length > 0) return;
     this.#queues.delete(name);
-    if (this.#namesAwaitingLog.size > 0) this.#namesAwaitingLog.delete(name);
+    this.#namesAwaitingLog.delete(name);
   }
 }
 

@@ -11,6 +11,7 @@ import { quote } from "../../kernel/errors/quote.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import { hasTimedOutOn, isOverdue, type NameContext } from "../context.ts";
+import { LogWaiters } from "../log-waiters.ts";
 import type { Command, Outcome } from "../messages.ts";
 import { type NameEntry, pidOf, sameRegistration, toRegistration } from "../table/name-entry.ts";
 import { isTombstone } from "../table/name-ops.ts";
@@ -64,7 +65,6 @@ class PendingCommand {
   cancel: (() => void) | undefined;
   outcome: Outcome | undefined;
   outcomeAtMs = 0;
-  wasParked = false;
 
   constructor(
     readonly request: number,
@@ -95,8 +95,10 @@ export class LocalCommands {
   readonly #owner: Owner;
   readonly #remoteCommands: RemoteCommands;
   readonly #pending = new HashTable<number, PendingCommand>();
-  /** Commands that have their outcome and are waiting for it to become visible on this node. */
-  readonly #waiting = new HashTable<number, PendingCommand>();
+  /** Requests that have their outcome, and wait until this node has applied the log that contains it. */
+  readonly #awaitingLog = new LogWaiters<number>();
+  /** Requests that were parked, and that the next `review` examines. */
+  readonly #woken: number[] = [];
   /** Requests waiting for another holder to go, by name. Thousands of takeovers can wait, so they are not checked on every step. */
   readonly #parked = new HashTable<string, number[]>();
 
@@ -171,7 +173,7 @@ export class LocalCommands {
     const pending = this.#pending.get(request);
     if (pending === undefined) return;
     this.#pending.delete(request);
-    this.#waiting.delete(request);
+    this.#awaitingLog.delete(request);
     if (pending.task !== undefined) this.#owner.cancel(pending.task);
     pending.cancel?.();
     const { command, outcome, owner } = pending;
@@ -182,13 +184,10 @@ export class LocalCommands {
 
   /** Schedules the commands parked on this name for the next `review`. */
   wake(name: string): void {
-    const parked = this.#parked.get(name);
+    const parked = this.#parked.size === 0 ? undefined : this.#parked.get(name);
     if (parked === undefined) return;
     this.#parked.delete(name);
-    for (const request of parked) {
-      const pending = this.#pending.get(request);
-      if (pending !== undefined) this.#waiting.set(request, pending);
-    }
+    for (const request of parked) this.#woken.push(request);
   }
 
   /** Wakes all parked commands. Called on each tick and when a node goes down. */
@@ -198,10 +197,21 @@ export class LocalCommands {
 
   /** Answers the commands whose outcome has become visible after a log advanced, a name changed or a node went down. */
   review(): void {
-    if (this.#waiting.size === 0) return;
-    for (const pending of this.#waiting.values()) {
-      if (pending.outcome !== undefined) this.#tryAnswer(pending.request, pending, pending.outcome);
+    if (this.#woken.length > 0) this.#resume(this.#woken.splice(0));
+    if (this.#awaitingLog.size === 0) return;
+    for (const owner of this.#awaitingLog.owners())
+      this.#resume(this.#awaitingLog.takeReached(owner, this.#appliedPosition(owner)));
+  }
+
+  #resume(requests: readonly number[]): void {
+    for (const request of requests) {
+      const pending = this.#pending.get(request);
+      if (pending?.outcome !== undefined) this.#tryAnswer(request, pending, pending.outcome);
     }
+  }
+
+  #park(request: number, name: string): void {
+    this.#parked.set(name, appended(this.#parked.get(name), request));
   }
 
   #start(request: number, owner: NodeId, command: Command, resolver: number, tries = 0): void {
@@ -214,7 +224,6 @@ export class LocalCommands {
       pending.outcomeAtMs = this.#context.nowMs;
       this.#noteWrite(pending, outcome);
       this.#tryAnswer(request, pending, outcome);
-      if (this.#pending.get(request) === pending && !pending.wasParked) this.#waiting.set(request, pending);
     };
     if (owner === this.#context.node.self) {
       pending.task = this.#owner.execute(command, resolver, done);
@@ -248,12 +257,13 @@ export class LocalCommands {
         this.#answerRegistered(request, pending, outcome.owner, outcome.id, outcome.position);
         return;
       case "flag":
-        if (!this.#applied(pending.owner, outcome.position)) return;
+        if (this.#deferUntilApplied(request, pending.owner, outcome.position)) return;
         if (!outcome.value && this.#redirect(request, pending)) return;
         this.#answer(request, { kind: "flag", value: outcome.value });
         return;
       case "conflict":
-        if (this.#applied(pending.owner, outcome.position)) this.#answerConflict(request, command.name);
+        if (!this.#deferUntilApplied(request, pending.owner, outcome.position))
+          this.#answerConflict(request, command.name);
         return;
       case "taken": {
         const holder = outcome.holder ?? this.#context.table.whereis(command.name)?.pid;
@@ -267,8 +277,8 @@ export class LocalCommands {
       }
       case "noSuchName":
         // Only the owner's log says whether the name is free or has moved. The reply comes first if a part of that log was lost.
-        if (this.#showsSameHolder(pending)) return;
-        if (command.kind === "update") this.#answerConflict(request, command.name);
+        if (this.#showsSameHolder(pending)) this.#park(request, command.name);
+        else if (command.kind === "update") this.#answerConflict(request, command.name);
         else if (!this.#redirect(request, pending)) this.#answer(request, noSuchName(command.name));
         return;
       case "noSuchProcess": {
@@ -320,7 +330,6 @@ export class LocalCommands {
       return false;
     if (pending.command.kind === "register") return false;
     if (pending.command.kind === "unregister" && pending.command.pid !== undefined) return false;
-    this.#waiting.delete(request);
     this.#start(request, holder.owner, pending.command, 0, pending.tries + 1);
     return true;
   }
@@ -333,14 +342,12 @@ export class LocalCommands {
     id: number,
     position: number,
   ): void {
-    if (!this.#applied(owner, position)) return;
+    if (this.#deferUntilApplied(request, owner, position)) return;
     const { name } = pending.command;
     const entry = this.#context.table.entryOf(owner, name);
     const isLive = entry !== undefined && entry.id === id && !isTombstone(entry);
     if (isLive && (this.#isHiddenByOlder(entry) || this.#awaitsPreviousHolder(pending, entry))) {
-      this.#waiting.delete(request);
-      this.#parked.set(name, appended(this.#parked.get(name), request));
-      pending.wasParked = true;
+      this.#park(request, name);
       return;
     }
     const { command, holder } = pending;
@@ -389,13 +396,21 @@ export class LocalCommands {
     );
   }
 
-  #applied(owner: NodeId, position: number): boolean {
-    return this.#context.log.positionOf(owner) >= position || !this.#context.log.follows(owner);
+  /** Returns false if the log is already applied up to the position. */
+  #deferUntilApplied(request: number, owner: NodeId, position: number): boolean {
+    if (this.#appliedPosition(owner) >= position) return false;
+    this.#awaitingLog.set(request, owner, position);
+    return true;
+  }
+
+  /** Nothing waits for this node's own log, or for that of a node that is down. */
+  #appliedPosition(owner: NodeId): number {
+    const { log } = this.#context;
+    return log.follows(owner) ? log.positionOf(owner) : Number.POSITIVE_INFINITY;
   }
 
   #answer(request: number, answer: NameAnswer): void {
     this.#pending.delete(request);
-    this.#waiting.delete(request);
     this.#context.emit({ kind: "answer", request, answer });
   }
 }

@@ -1,5 +1,6 @@
 import { EMPTY } from "../../kernel/collections/appended.ts";
 import { HashTable } from "../../kernel/collections/hash-table.ts";
+import { LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { SHARD_SCOPE } from "../../kernel/internal-symbols.ts";
@@ -99,6 +100,9 @@ export class Owner {
       started: false,
       claim: undefined,
       cancel: undefined,
+      older: undefined,
+      newer: undefined,
+      list: undefined,
     };
     const queue = this.#queues.get(command.name);
     if (command.kind === "adopt") {
@@ -106,10 +110,11 @@ export class Owner {
       task.started = true;
       this.#run(task);
     } else if (queue === undefined) {
-      const created = { tasks: [task], draining: false };
+      const created = { tasks: new LinkedList<Task>(), draining: false };
+      created.tasks.push(task);
       this.#queues.set(command.name, created);
       this.#drainQueue(command.name, created);
-    } else if (queue.tasks.length >= MAX_QUEUED_PER_NAME) {
+    } else if (queue.tasks.size >= MAX_QUEUED_PER_NAME) {
       this.#forgetResolver(resolver);
       done({ kind: "limit", limit: "queuedPerName", allowed: MAX_QUEUED_PER_NAME });
     } else {
@@ -120,15 +125,13 @@ export class Owner {
 
   /** Cancels a task. Its `done` callback is not called. */
   cancel(task: Task): void {
-    const queue = this.#queues.get(task.command.name);
-    const index = queue?.tasks.indexOf(task) ?? -1;
-    if (queue === undefined || index < 0) {
+    if (task.list === undefined) {
       this.#abort(task);
       return;
     }
     this.#forgetResolver(task.resolver);
-    if (index > 0) {
-      queue.tasks.splice(index, 1);
+    if (task.list.oldest !== task) {
+      task.list.remove(task);
       return;
     }
     this.#abort(task);
@@ -481,21 +484,21 @@ export class Owner {
   #next(task: Task): void {
     const { name } = task.command;
     const queue = this.#queues.get(name);
-    if (queue?.tasks[0] !== task) return;
-    queue.tasks.shift();
+    if (queue?.tasks.oldest !== task) return;
+    queue.tasks.remove(task);
     // If the task finished synchronously, the loop that started it continues. This keeps a long queue from deepening the stack.
     if (!queue.draining) this.#drainQueue(name, queue);
   }
 
   #drainQueue(name: string, queue: TaskQueue): void {
     queue.draining = true;
-    for (let task = queue.tasks[0]; task?.started === false; task = queue.tasks[0]) {
+    for (let task = queue.tasks.oldest; task?.started === false; task = queue.tasks.oldest) {
       if (this.#givenAway.size > 0 && this.#givenAway.has(name)) break;
       task.started = true;
       this.#run(task);
     }
     queue.draining = false;
-    if (queue.tasks.length === 0) this.#queues.delete(name);
+    if (queue.tasks.size === 0) this.#queues.delete(name);
   }
 
   #setResolver(name: string, resolver: number): void {

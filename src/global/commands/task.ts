@@ -1,9 +1,10 @@
+import type { Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import type { OpenClaim } from "../arbiter/claimer.ts";
 import type { Command, Outcome } from "../messages.ts";
 
 /** A running or queued name command. Commands for the same name run one at a time. */
-export interface Task {
+export interface Task extends Linked<Task> {
   readonly command: Command;
   readonly resolver: number;
   readonly done: (outcome: Outcome) => void;
@@ -17,7 +18,7 @@ export interface Task {
 
 /** The tasks for one name. The first one is running. */
 export interface TaskQueue {
-  readonly tasks: Task[];
+  readonly tasks: LinkedList<Task>;
   /** True while a call further up the stack is draining this queue. */
   draining: boolean;
 }

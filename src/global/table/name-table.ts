@@ -190,8 +190,14 @@ export class NameTable {
     return registrations;
   }
 
-  count(node?: NodeId): number {
-    return node === undefined ? this.#heldCount : (this.#owners.get(node)?.heldCount ?? 0);
+  count(node?: NodeId, prefix = ""): number {
+    if (prefix === "") return node === undefined ? this.#heldCount : (this.#owners.get(node)?.heldCount ?? 0);
+    let count = 0;
+    for (const present of this.#byName.values()) {
+      const holder = this.#holderAmong(present);
+      if (holder?.name.startsWith(prefix) && (node === undefined || holder.owner === node)) count += 1;
+    }
+    return count;
   }
 
   /** Returns the number of entries of `owner`, including tombstones. This is what `limits.namesPerNode` limits. */

@@ -1,27 +1,19 @@
 import type { NameEvent } from "../../global/types.ts";
-import {
-  InvalidArgumentError,
-  NameTakenError,
-  NoSuchNameError,
-  NotLocalError,
-} from "../../kernel/errors/errors.ts";
+import { InvalidArgumentError, NotLocalError } from "../../kernel/errors/errors.ts";
 import { checkNodeId, isPidOnNode, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
-import { countdown, monotonicNow } from "../../kernel/time/clock.ts";
-import { syncResult } from "../../kernel/user-code.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { Value } from "../../kernel/values/value.ts";
-import type { NameReader, ResolverRef } from "../../machine/types.ts";
-import type { Registration } from "../../resolve/types.ts";
-import { expectFlag, expectRegistration, memoryOfRequest } from "../../runtime/machine-requests.ts";
+import type { NameReader } from "../../machine/types.ts";
+import type { Registration, Resolver } from "../../resolve/types.ts";
+import { expectFlag, expectRegistration } from "../../runtime/machine-requests.ts";
 import type { PidLike, Selector, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
-import { formatOperation, remainderOf, stepOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
-import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
+import { formatOperation, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { EventStreams } from "../../runtime/watches/event-streams.ts";
 import { checkOptions, type Method, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
 import { namesHandle } from "../handles/handles.ts";
-import { missingNameHint } from "../messaging/addressing.ts";
 import { runWaiting } from "../run-waiting.ts";
 import type {
   CountOptions,
@@ -30,8 +22,11 @@ import type {
   ResolvedRegisterOptions,
   UnregisterOptions,
 } from "../types.ts";
+import { NameUpdates } from "./name-updates.ts";
+import { NameWait } from "./name-wait.ts";
 import { toPrefix, toWatched } from "./selectors.ts";
 import { encodeMeta } from "./table-capacity.ts";
+import { WaitingRegistrations } from "./waiting-registrations.ts";
 
 /** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */
 export class ScopeNames implements Names {
@@ -44,8 +39,8 @@ export class ScopeNames implements Names {
   readonly #reader: NameReader;
   /** The open watches, which receive the state machine's name events. */
   readonly streams: EventStreams<NameEvent>;
-  /** Waiters for a taken name that are trying again right now. */
-  #retries = 0;
+  readonly #waiting: WaitingRegistrations;
+  readonly #updates: NameUpdates;
 
   constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
     this.#core = core;
@@ -57,6 +52,8 @@ export class ScopeNames implements Names {
       snapshot: (kind, name, prefix) => ({ kind, registrations: this.#registrations(name, prefix) }),
       onInterest,
     });
+    this.#waiting = new WaitingRegistrations(core, reader, this.streams);
+    this.#updates = new NameUpdates(core, scope, reader);
   }
 
   of<Handle>(definition: unknown): Handle {
@@ -78,7 +75,7 @@ export class ScopeNames implements Names {
     change: (meta: unknown) => unknown,
     options?: WaitingOptions,
   ): Promise<Registration> {
-    const { clock, failures, limits, requests } = this.#core;
+    const { limits } = this.#core;
     this.#core.checkOpen();
     checkText(name, "name");
     checkFunction(
@@ -87,32 +84,7 @@ export class ScopeNames implements Names {
       "a function that takes the current metadata and returns the new metadata",
     );
     const wait = toWaitOptions("update", checkOptions(options, "update"), limits.registerMs, name);
-    const leftMs = countdown(clock, wait.timeoutMs);
-    // Without `runWaiting`, so that an error from `change` keeps its own stack.
-    const site = failures.capture();
-    let current = this.#reader.whereis(name);
-    // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
-    while (current !== undefined) {
-      const refusal = requests.rejectIfFull(wait);
-      if (refusal !== undefined) return refusal;
-      const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
-      const input = {
-        kind: "updateName",
-        scope: this.#scope,
-        name,
-        revision: current.revision,
-        meta,
-      } as const;
-      try {
-        const attempt = stepOf(wait, Math.max(1, leftMs()));
-        const answer = await requests.submit(attempt, (request) => ({ ...input, request }));
-        if (answer.kind !== "conflict") return expectRegistration(answer);
-        current = answer.registration;
-      } catch (error) {
-        throw failures.explain(error, site, wait);
-      }
-    }
-    throw failures.explain(new NoSuchNameError(name, missingNameHint(this.#core, name, this.#scope)), site);
+    return await this.#updates.run(name, change, wait);
   }
 
   transfer(name: string, target: PidLike, options?: WaitingOptions): Promise<Registration> {
@@ -180,7 +152,7 @@ export class ScopeNames implements Names {
     const { node, prefix } = checkOptions(options, "names.count") ?? {};
     if (node !== undefined) checkNodeId(node);
     if (prefix === undefined) return this.#reader.count(node);
-    return [...this.list({ prefix })].filter((each) => node === undefined || each.node === node).length;
+    return this.#reader.count(node, toPrefix({ prefix }, "list"));
   }
 
   namesOf(pid: PidLike): readonly string[] {
@@ -228,7 +200,8 @@ export class ScopeNames implements Names {
     const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encoded ?? encodeMeta(this.#core, options?.meta);
-    const resolver = this.#addResolver(options, pid, wait);
+    const resolve = this.#checkResolver(options, pid, wait);
+    const resolver = resolve === undefined ? 0 : resolvers.add(resolve);
     const scope = this.#scope;
     const takeover = wait.operation === "reregister";
     const answer = requests.submit(wait, (request) => ({
@@ -249,68 +222,38 @@ export class ScopeNames implements Names {
 
   /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
   static countWaiters(names: ScopeNames): number {
-    return names.streams.internalWatchers + names.#retries;
+    return names.streams.internalWatchers - names.#waiting.watchers + names.#waiting.size;
   }
 
-  async #registerWhenFree(
+  #registerWhenFree(
     name: string,
     target: PidLike,
     options: NameRegisterOptions,
     wait: WaitOptions,
   ): Promise<Registration> {
     if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
-    const { clock, requests, waits } = this.#core;
-    const refusal = requests.rejectIfFull(wait);
+    const refusal = this.#core.requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encodeMeta(this.#core, options.meta);
-    const left = remainderOf(clock, wait);
-    // Counts the memory of this suspended function. The request or wait that it awaits is counted separately.
-    const bytes = memoryOfRequest(name);
-    waits.budget.take(bytes);
-    try {
-      for (let retry = 0; ; retry = 1) {
-        this.#retries += retry;
-        try {
-          this.#core.checkOpen();
-          // If a retry finds that the process holds the name, it was given the name, together with its metadata.
-          return await this.#claim(name, target, options, left(), meta, retry > 0).then(expectRegistration);
-        } catch (error) {
-          if (!(error instanceof NameTakenError)) throw error;
-        } finally {
-          this.#retries -= retry;
-        }
-        await this.#untilFree(name, target, meta, left());
-      }
-    } finally {
-      waits.budget.release(bytes);
-    }
+    const pid = toPid(target);
+    this.#checkResolver(options, pid, wait);
+    return this.#waiting.run(name, pid, meta, wait, (step, keepsMeta) =>
+      this.#claim(name, pid, options, step, meta, keepsMeta).then(expectRegistration),
+    );
   }
 
-  async #untilFree(name: string, target: PidLike, meta: Value, wait: WaitOptions): Promise<void> {
-    // If this node knows no other holder, the release event may already have been emitted, so retry soon.
-    const holder = this.#reader.whereis(name)?.pid;
-    const retryMs = holder === undefined || holder === toPid(target) ? QUICK_RETRY_MS : RETRY_MS;
-    const free = { ...wait, timeoutMs: Math.min(wait.timeoutMs, retryMs) };
-    const until = this.streams.add(name, () => new NameFreeWait(this.#core, this.streams, name, free));
-    until.chargeBytes(memoryOfRequest(name, meta));
-    if (retryMs === RETRY_MS) until.lastRetryMs = monotonicNow(this.#core.clock) + wait.timeoutMs - RETRY_MS;
-    const process = this.#core.processes.find(toPid(target));
-    process?.onEnd(until.wake);
-    try {
-      await until.promise;
-    } finally {
-      process?.offEnd(until.wake);
-    }
-  }
-
-  #addResolver(options: ResolvedRegisterOptions | undefined, pid: Pid, wait: WaitOptions): ResolverRef {
+  #checkResolver(
+    options: ResolvedRegisterOptions | undefined,
+    pid: Pid,
+    wait: WaitOptions,
+  ): Resolver | undefined {
     const resolve = options?.resolve;
-    if (resolve === undefined) return 0;
+    if (resolve === undefined) return undefined;
     checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
     // A resolver function cannot be sent to the remote node that would have to run it.
     if (nodeOfPid(pid) !== this.#core.self)
       throw new NotLocalError(pid, `${formatOperation(wait)} with a resolver`);
-    return this.#core.resolvers.add(resolve);
+    return resolve;
   }
 
   #run<A, T = A>(
@@ -331,82 +274,5 @@ export class ScopeNames implements Names {
     if (name === undefined) return this.#reader.list(prefix);
     const registration = this.#reader.whereis(name);
     return registration === undefined ? [] : [registration];
-  }
-}
-
-/** Delays before retrying a taken name, in milliseconds, in case its release event was missed. */
-const RETRY_MS = 5_000;
-const QUICK_RETRY_MS = 50;
-
-/** Waits until a name may be free: it was unregistered, the waiting process exited, or the retry delay has passed. */
-class NameFreeWait extends Wait<void> implements Watcher<NameEvent> {
-  /** Before this time, a retry finds the name free only after an event that ends this wait anyway. */
-  lastRetryMs = 0;
-  readonly #streams: EventStreams<NameEvent>;
-  readonly #name: string;
-
-  constructor(core: NodeCore, streams: EventStreams<NameEvent>, name: string, options: WaitOptions) {
-    super(core.waits, options);
-    this.#streams = streams;
-    this.#name = name;
-  }
-
-  push({ kind }: NameEvent): void {
-    if (kind === "unregistered") this.wake();
-  }
-
-  readonly wake = (): void => this.resolve();
-
-  override expire(): void {
-    this.wake();
-  }
-
-  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
-  end(): void {}
-
-  protected override onSettled(): void {
-    this.#streams.remove(this, this.#name);
-  }
-
-  idleUntil(): number {
-    return this.lastRetryMs;
-  }
-}
-
-/** Waits until a name has a holder. */
-class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
-  readonly #core: NodeCore;
-  readonly #streams: EventStreams<NameEvent>;
-  readonly #scope: string;
-  readonly #name: string;
-
-  constructor(
-    core: NodeCore,
-    streams: EventStreams<NameEvent>,
-    scope: string,
-    name: string,
-    options: WaitOptions,
-  ) {
-    super(core.waits, options);
-    this.chargeBytes(memoryOfRequest(name));
-    this.#core = core;
-    this.#scope = scope;
-    this.#streams = streams;
-    this.#name = name;
-  }
-
-  protected override hint(): string {
-    return missingNameHint(this.#core, this.#name, this.#scope);
-  }
-
-  push(event: NameEvent): void {
-    if (event.kind === "registered" || event.kind === "updated") this.resolve(event.registration);
-  }
-
-  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
-  end(): void {}
-
-  protected override onSettled(): void {
-    this.#streams.remove(this, this.#name);
   }
 }

@@ -199,7 +199,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/local-commands.ts",
-        find: "if (!this.#applied(owner, position)) return;\n    const { name }",
+        find: "if (this.#deferUntilApplied(request, owner, position)) return;\n    const { name }",
         replace: "const { name }",
       },
     ],
@@ -296,7 +296,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/local-commands.ts",
-        find: "if (!this.#applied(pending.owner, outcome.position)) return;\n        if (!outcome.value",
+        find: "if (this.#deferUntilApplied(request, pending.owner, outcome.position)) return;\n        if (!outcome.value",
         replace: "if (!outcome.value",
       },
     ],
@@ -308,7 +308,7 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: "queue.tasks.splice(index, 1);\n      return;",
+        find: "task.list.remove(task);\n      return;",
         replace: "return;",
       },
     ],

@@ -414,7 +414,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/scopes/scope-names.ts",
+        file: "src/node/scopes/name-wait.ts",
         find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override onSettled(): void {\n    this.#streams.remove(this, this.#name);",
         replace:
           "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",

@@ -418,9 +418,9 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/scopes/scope-names.ts",
-        find: 'if (kind === "unregistered") this.wake();',
-        replace: 'if (kind === "updated") this.wake();',
+        file: "src/node/scopes/waiting-registrations.ts",
+        find: 'if (event.kind !== "unregistered") return;',
+        replace: 'if (event.kind !== "updated") return;',
       },
     ],
     detectedBy: ["a waiting registration gets a free name"],

@@ -1,0 +1,45 @@
+import type { NameEvent } from "../../global/types.ts";
+import type { Registration } from "../../resolve/types.ts";
+import { memoryOfRequest } from "../../runtime/machine-requests.ts";
+import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import type { EventStreams, Watcher } from "../../runtime/watches/event-streams.ts";
+import type { NodeCore } from "../core.ts";
+import { missingNameHint } from "../messaging/addressing.ts";
+
+/** Waits until a name has a holder. */
+export class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
+  readonly #core: NodeCore;
+  readonly #streams: EventStreams<NameEvent>;
+  readonly #scope: string;
+  readonly #name: string;
+
+  constructor(
+    core: NodeCore,
+    streams: EventStreams<NameEvent>,
+    scope: string,
+    name: string,
+    options: WaitOptions,
+  ) {
+    super(core.waits, options);
+    this.chargeBytes(memoryOfRequest(name));
+    this.#core = core;
+    this.#scope = scope;
+    this.#streams = streams;
+    this.#name = name;
+  }
+
+  protected override hint(): string {
+    return missingNameHint(this.#core, this.#name, this.#scope);
+  }
+
+  push(event: NameEvent): void {
+    if (event.kind === "registered" || event.kind === "updated") this.resolve(event.registration);
+  }
+
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
+  end(): void {}
+
+  protected override onSettled(): void {
+    this.#streams.remove(this, this.#name);
+  }
+}

@@ -1,0 +1,126 @@
+import { describe, expect, test } from "vitest";
+import type { ClusterNode, RollcallError } from "../../../../src/index.ts";
+import { type Simulation, simulate } from "../../../../src/testing.ts";
+
+const PATIENT = { timeoutMs: 600_000 };
+const WAIT = { ...PATIENT, wait: true };
+const times = <T>(length: number, make: (index: number) => T) =>
+  Array.from({ length }, (_, index) => make(index));
+const codeOf = (promise: Promise<unknown>) =>
+  promise.then(
+    () => "OK",
+    (error: RollcallError) => error.code,
+  );
+const increment = (meta: unknown) => (meta as number) + 1;
+const bytesSent = ({ nodes }: Simulation) =>
+  nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);
+
+/** Runs with the name "n" held on the first node. */
+async function withHeldName(
+  run: (sim: Simulation, a: ClusterNode, b: ClusterNode, c: ClusterNode) => Promise<void>,
+) {
+  await simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [a, b, c] = sim.nodes as [ClusterNode, ClusterNode, ClusterNode];
+      await a.names.register("n", a.spawn(), { meta: 0 });
+      await a.settled();
+      await run(sim, a, b, c);
+    },
+  });
+}
+
+describe("many waiters for one name", () => {
+  test("a turn costs no more traffic with ten times the waiters", () =>
+    withHeldName(async (sim, a, b, c) => {
+      await a.names.unregister("n");
+      async function takeTurn(node: ClusterNode) {
+        const process = node.spawn();
+        await node.names.register("n", process, WAIT);
+        await sim.sleep(200);
+        process.exit();
+      }
+      async function bytesPerTurn(waiters: number) {
+        const before = bytesSent(sim);
+        await Promise.all(times(waiters, (index) => takeTurn(index % 2 === 0 ? b : c)));
+        return (bytesSent(sim) - before) / waiters;
+      }
+      const few = await bytesPerTurn(6);
+      expect(await bytesPerTurn(60)).toBeLessThan(1.3 * few);
+    }));
+
+  test("waiters add no traffic while the name stays held", () =>
+    withHeldName(async (sim, _, b) => {
+      async function bytesInTenSeconds() {
+        await sim.sleep(1_000);
+        const before = bytesSent(sim);
+        await sim.sleep(10_000);
+        return bytesSent(sim) - before;
+      }
+      const idle = await bytesInTenSeconds();
+      const waiting = times(20, () =>
+        codeOf(b.names.register("n", b.spawn(), { wait: true, timeoutMs: 12_000 })),
+      );
+      expect(await bytesInTenSeconds()).toBeLessThan(1.1 * idle);
+      expect(b.stats().awaitingNames).toBe(20);
+      expect(new Set(await Promise.all(waiting))).toEqual(new Set(["TIMEOUT"]));
+      expect(b.stats().awaitingNames).toBe(0);
+    }));
+
+  test("a waiter behind others resolves as soon as it is given the name, or the others give up", () =>
+    withHeldName(async (sim, a, b) => {
+      const [first, second, third] = [b.spawn(), b.spawn(), b.spawn()];
+      const [ended, next, given] = [first, second, third].map((pid) =>
+        codeOf(b.names.register("n", pid, WAIT)),
+      );
+      await sim.sleep(100);
+      await a.names.transfer("n", third);
+      expect(await Promise.race([given, sim.sleep(200)])).toBe("OK");
+      expect(b.names.whereis("n")?.meta).toBe(0);
+      third.exit();
+      first.exit();
+      expect(await ended).toBe("NO_SUCH_PROCESS");
+      expect(await Promise.race([next, sim.sleep(200)])).toBe("OK");
+    }));
+});
+
+describe("many updates of one name", () => {
+  test.each([[[1]], [[0, 1, 2]]])(
+    "an update from the nodes %j runs at most once per node on average",
+    (callers) =>
+      withHeldName(async (sim, a) => {
+        let runs = 0;
+        const change = (meta: unknown) => {
+          runs += 1;
+          return increment(meta);
+        };
+        const updates = callers.flatMap((index) =>
+          times(50, () => sim.nodes[index]?.names.update("n", change, PATIENT)),
+        );
+        await Promise.all(updates);
+        expect(a.names.whereis("n")?.meta).toBe(updates.length);
+        expect(runs).toBeLessThanOrEqual(callers.length * updates.length);
+      }),
+  );
+
+  test("a queued update that is aborted or throws changes nothing, and the next one runs", () =>
+    withHeldName(async (_, __, b) => {
+      const abort = new AbortController();
+      const results = Promise.allSettled([
+        b.names.update("n", increment),
+        b.names.update("n", increment, { signal: abort.signal }),
+        b.names.update("n", () => JSON.parse("")),
+        b.names.update("n", increment),
+      ]);
+      abort.abort();
+      const failed = { status: "rejected" };
+      expect(await results).toMatchObject([{ value: { meta: 1 } }, failed, failed, { value: { meta: 2 } }]);
+    }));
+
+  test("all queued updates fail with NodeDownError if the holder's node crashes", () =>
+    withHeldName(async (sim, a, b) => {
+      sim.kill(a);
+      const codes = await Promise.all(times(3, () => codeOf(b.names.update("n", increment, PATIENT))));
+      expect(codes).toEqual(times(3, () => "NODE_DOWN"));
+    }));
+});

@@ -12,6 +12,7 @@ import { NAMES } from "./names.ts";
 import { NETWORKS } from "./networks.ts";
 import { OBJECTS } from "./objects.ts";
 import { PUBLIC_API } from "./public-api.ts";
+import { RECOVERY } from "./recovery.ts";
 import { REPLICATION } from "./replication.ts";
 import { SERVICES } from "./services.ts";
 import { SHELL } from "./shell.ts";
@@ -55,4 +56,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANNELS,
   ...SERVICES,
   ...MOVES,
+  ...RECOVERY,
 ];

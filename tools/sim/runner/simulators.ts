@@ -39,6 +39,13 @@ import type { BaseTestPlan } from "../plans/base-plan.ts";
 import { parseTestPlan, type TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
 import { generateStateMachineTestPlan } from "../plans/state-machine-scenarios.ts";
+import {
+  generateRecoveryTestPlan,
+  parseRecoveryTestPlan,
+  RECOVERY_SHRINK_STEPS,
+  type RecoveryTestPlan,
+} from "../recovery/plan.ts";
+import { REQUIRED_RECOVERY_COVERAGE_POINTS, runRecoveryTestPlan } from "../recovery/run.ts";
 import { CLUSTER_DIAGRAM_CONFIG } from "../reports/cluster-diagram-config.ts";
 import { generateServiceTestPlan } from "../services/generate.ts";
 import { REQUIRED_SERVICE_COVERAGE_POINTS } from "../services/invariants.ts";
@@ -57,7 +64,8 @@ export type SimulatorName =
   | "objects"
   | "channels"
   | "services"
-  | "moves";
+  | "moves"
+  | "recovery";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -78,6 +86,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly services: Simulator<ServiceTestPlan>;
   /** Sends and calls to a singleton or strict name that changes its holder, on whole nodes. */
   readonly moves: Simulator<MoveTestPlan>;
+  /** A steady load on a contended name and strict name, on whole nodes. */
+  readonly recovery: Simulator<RecoveryTestPlan>;
 }
 
 const CLUSTER_SIMULATOR_DEFAULTS = {
@@ -178,6 +188,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_MOVE_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 300,
   },
+  recovery: {
+    name: "recovery",
+    cliArguments: ["--workload", "recovery"],
+    runPlan: runRecoveryTestPlan,
+    generatePlan: generateRecoveryTestPlan,
+    parsePlan: parseRecoveryTestPlan,
+    shrinkSteps: RECOVERY_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_RECOVERY_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -185,6 +206,7 @@ export function callWithNamedSimulator<T>(
   name: SimulatorName,
   use: <P extends BaseTestPlan>(tier: Simulator<P>) => T,
 ): T {
+  if (name === "recovery") return use(SIMULATORS.recovery);
   if (name === "moves") return use(SIMULATORS.moves);
   if (name === "services") return use(SIMULATORS.services);
   if (name === "channels") return use(SIMULATORS.channels);

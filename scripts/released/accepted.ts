@@ -37,6 +37,10 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
   "test/unit/testing/long-waits.test.ts": {
     "a singleton moves only after a crash*": "It expects no warning after a kill. A lost node is now logged.",
   },
+  "test/real/tools/sim.test.ts": {
+    'the simulator rejects the invalid command-line arguments ["--workload","moon"]*':
+      "The message lists the workloads, and there are new ones.",
+  },
   "test/real/examples/todo-lists.test.ts": {
     "the todo example with*": "It expects no warning after a kill. A lost node is now logged.",
   },

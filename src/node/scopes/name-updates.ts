@@ -3,6 +3,7 @@ import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts
 import { NodeDownError, NoSuchNameError } from "../../kernel/errors/errors.ts";
 import { countdown } from "../../kernel/time/clock.ts";
 import { syncResult } from "../../kernel/user-code.ts";
+import type { Value } from "../../kernel/values/value.ts";
 import type { NameReader } from "../../machine/types.ts";
 import type { Registration } from "../../resolve/types.ts";
 import { expectRegistration, memoryOfRequest } from "../../runtime/machine-requests.ts";
@@ -11,10 +12,18 @@ import type { NodeCore } from "../core.ts";
 import { missingNameHint } from "../messaging/addressing.ts";
 import { encodeMeta } from "./table-capacity.ts";
 
+/** Limits the work that one conflict wastes, and the time for which `change` functions block the event loop. */
+const MAX_UPDATES_PER_WRITE = 1_000;
+
+type Change = (meta: unknown) => unknown;
+
 interface QueuedUpdate extends Linked<QueuedUpdate> {
   readonly key: string;
-  /** Resolves when the update is the first of its queue. */
-  turn?: Wait<void>;
+  readonly change: Change;
+  readonly wait: WaitOptions;
+  readonly leftMs: () => number;
+  /** Resolves when the update is the first of its queue, or with its result if it was part of a shared write. */
+  turn?: Wait<Registration | undefined>;
 }
 
 /**
@@ -34,7 +43,7 @@ export class NameUpdates {
     this.#reader = reader;
   }
 
-  async run(name: string, change: (meta: unknown) => unknown, wait: WaitOptions): Promise<Registration> {
+  async run(name: string, change: Change, wait: WaitOptions): Promise<Registration> {
     const { clock, failures, requests, self, waits } = this.#core;
     const leftMs = countdown(clock, wait.timeoutMs);
     const left = () => stepOf(wait, Math.max(1, leftMs()));
@@ -50,45 +59,111 @@ export class NameUpdates {
         const refusal = queued === undefined ? requests.rejectIfFull(wait) : undefined;
         if (refusal !== undefined) return refusal;
         // A write on this node normally takes effect at once, so it queues only after a conflict.
-        if (current.node !== self || !isFirst) queued ??= this.#enqueue(`${current.node} ${name}`);
+        if (current.node !== self || !isFirst)
+          queued ??= this.#enqueue(`${current.node} ${name}`, change, wait, leftMs);
         if (queued?.older !== undefined) {
           try {
-            queued.turn = new Wait<void>(waits, left()).chargeBytes(memoryOfRequest(name));
-            await queued.turn.promise;
+            queued.turn = new Wait<Registration | undefined>(waits, left()).chargeBytes(
+              memoryOfRequest(name),
+            );
+            const shared = await queued.turn.promise;
+            if (shared !== undefined) return shared;
           } catch (error) {
             throw failures.explain(error, site, wait);
           }
           continue;
         }
-        const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
-        const { revision } = current;
-        const input = { kind: "updateName", scope: this.#scope, name, revision, meta } as const;
+        const meta = this.#apply(change, current.meta);
         try {
-          const answer = await requests.submit(left(), (request) => ({ ...input, request }));
+          const answer = await this.#write(current, meta, left());
           if (answer.kind !== "conflict") return expectRegistration(answer);
         } catch (error) {
-          // The queued updates would otherwise report only that the name has no holder.
-          if (error instanceof NodeDownError)
-            for (const { turn } of queued?.list ?? []) turn?.reject(new NodeDownError(current.node, "down"));
+          failQueueIfDown(queued, error);
           throw failures.explain(error, site, wait);
         }
       }
     } finally {
-      if (queued !== undefined) this.#dequeue(queued);
+      if (queued !== undefined) void this.#dequeue(name, queued);
     }
     throw failures.explain(new NoSuchNameError(name, missingNameHint(this.#core, name, this.#scope)), site);
   }
 
-  #enqueue(key: string): QueuedUpdate {
-    const update = { key, older: undefined, newer: undefined, list: undefined };
+  #apply(change: Change, meta: unknown): Value {
+    return encodeMeta(this.#core, syncResult("change", change(meta)));
+  }
+
+  #write({ name, revision }: Registration, meta: Value, wait: WaitOptions) {
+    const input = { kind: "updateName", scope: this.#scope, name, revision, meta } as const;
+    return this.#core.requests.submit(wait, (request) => ({ ...input, request }));
+  }
+
+  #enqueue(key: string, change: Change, wait: WaitOptions, leftMs: () => number): QueuedUpdate {
+    const update = { key, change, wait, leftMs, older: undefined, newer: undefined, list: undefined };
     getOrCreate(this.#queues, key, () => new LinkedList<QueuedUpdate>()).push(update);
     return update;
   }
 
-  #dequeue(update: QueuedUpdate): void {
+  /**
+   * The first update keeps its place during shared writes, so that they depend on no caller's signal. Watchers see only the result
+   * of a shared write, so updates share one only after waiting for half of their timeout.
+   */
+  async #dequeue(name: string, update: QueuedUpdate): Promise<void> {
+    while (update.older === undefined && isLate(update.newer)) {
+      const current = this.#reader.whereis(name);
+      if (current === undefined) break;
+      await this.#writeShared(current, update);
+    }
     const { key, list } = update;
     list?.remove(update);
     if (list?.oldest === undefined) this.#queues.delete(key);
-    else list.oldest.turn?.resolve();
+    else list.oldest.turn?.resolve(undefined);
   }
+
+  /** Applies the updates behind `first` in order, and writes the result. After a conflict, they stay queued. */
+  async #writeShared(current: Registration, first: QueuedUpdate): Promise<void> {
+    const results: { turn: QueuedUpdate["turn"]; meta?: Value; error?: unknown }[] = [];
+    let last: Value | undefined;
+    let timeoutMs = 1;
+    for (
+      let next = first.newer;
+      next !== undefined && results.length < MAX_UPDATES_PER_WRITE;
+      next = next.newer
+    ) {
+      const { change, leftMs, turn } = next;
+      if (turn?.settled !== false) continue;
+      timeoutMs = Math.max(timeoutMs, leftMs());
+      try {
+        last = this.#apply(change, last === undefined ? current.meta : last.get());
+        results.push({ turn, meta: last });
+      } catch (error) {
+        // An error that depends on earlier updates counts only once those are written.
+        if (last === undefined) turn.reject(error);
+        results.push({ turn, error });
+      }
+    }
+    if (last === undefined) return;
+    try {
+      const answer = await this.#write(current, last, {
+        ...stepOf(first.wait, timeoutMs),
+        signal: undefined,
+      });
+      if (answer.kind === "conflict") return;
+      for (const { error, meta, turn } of results) {
+        if (meta === undefined) turn?.reject(error);
+        else turn?.resolve({ ...expectRegistration(answer), meta: meta.get() });
+      }
+    } catch (error) {
+      for (const { turn } of results) turn?.reject(error);
+      failQueueIfDown(first, error);
+    }
+  }
+}
+
+function isLate(update: QueuedUpdate | undefined): boolean {
+  return update?.turn?.settled === false && update.leftMs() < update.wait.timeoutMs / 2;
+}
+
+/** The queued updates would otherwise report only that the name has no holder. */
+function failQueueIfDown(first: QueuedUpdate | undefined, error: unknown): void {
+  if (error instanceof NodeDownError) for (const { turn } of first?.list ?? []) turn?.reject(error);
 }

@@ -21,7 +21,7 @@ const QUICK_RETRY_MS = 50;
 interface Waiter extends Linked<Waiter> {
   readonly name: string;
   readonly pid: Pid;
-  sleep?: Sleep;
+  sleep?: NameFreeWait;
 }
 
 /**
@@ -37,7 +37,7 @@ export class WaitingRegistrations {
   readonly #reader: NameReader;
   readonly #streams: EventStreams<NameEvent>;
   /** By the waiting process's node and the name, so that a node that hangs delays only its own processes. */
-  readonly #queues = new Map<string, WaiterQueue>();
+  readonly #queues = new Map<string, RegistrationQueue>();
 
   constructor(core: NodeCore, reader: NameReader, streams: EventStreams<NameEvent>) {
     this.#core = core;
@@ -56,7 +56,7 @@ export class WaitingRegistrations {
     const { clock, waits } = this.#core;
     const left = remainderOf(clock, wait);
     const key = `${nodeOfPid(pid)} ${name}`;
-    const queue = getOrCreate(this.#queues, key, () => new WaiterQueue());
+    const queue = getOrCreate(this.#queues, key, () => new RegistrationQueue());
     const waiter: Waiter = { name, pid, older: undefined, newer: undefined, list: undefined };
     // The table may lag, so the first waiter asks once in any case. So does a repeated call, which may set new metadata.
     let mustClaim = queue.waiters.size === 0 || queue.byPid.get(pid).size > 0;
@@ -94,7 +94,7 @@ export class WaitingRegistrations {
     return holder === undefined ? older === undefined : holder === pid;
   }
 
-  async #sleep(queue: WaiterQueue, waiter: Waiter, meta: Value, wait: WaitOptions): Promise<void> {
+  async #sleep(queue: RegistrationQueue, waiter: Waiter, meta: Value, wait: WaitOptions): Promise<void> {
     const { clock, processes, waits } = this.#core;
     if (!queue.isWatching) {
       this.#streams.add(waiter.name, () => queue);
@@ -102,7 +102,7 @@ export class WaitingRegistrations {
       this.watchers += 1;
     }
     const delayMs = this.#mayGetName(waiter) ? QUICK_RETRY_MS : CHECK_MS;
-    const sleep = new Sleep(waits, { ...wait, timeoutMs: Math.min(wait.timeoutMs, delayMs) });
+    const sleep = new NameFreeWait(waits, { ...wait, timeoutMs: Math.min(wait.timeoutMs, delayMs) });
     if (waiter.sleep === undefined) this.size += 1;
     waiter.sleep = sleep.chargeBytes(memoryOfRequest(waiter.name, meta));
     if (delayMs === CHECK_MS) sleep.lastCheckMs = monotonicNow(clock) + wait.timeoutMs - CHECK_MS;
@@ -115,7 +115,7 @@ export class WaitingRegistrations {
     }
   }
 
-  #remove(key: string, queue: WaiterQueue, waiter: Waiter): void {
+  #remove(key: string, queue: RegistrationQueue, waiter: Waiter): void {
     if (waiter.sleep !== undefined) this.size -= 1;
     const next = waiter.older === undefined ? waiter.newer : undefined;
     queue.waiters.remove(waiter);
@@ -128,7 +128,7 @@ export class WaitingRegistrations {
 }
 
 /** The waiters for one name. An event wakes only those that it concerns. */
-class WaiterQueue implements Watcher<NameEvent> {
+class RegistrationQueue implements Watcher<NameEvent> {
   readonly waiters = new LinkedList<Waiter>();
   readonly byPid = new SetsByKey<Pid, Waiter>();
   /** False until a waiter sleeps, so that registering a free name needs no events. */
@@ -148,7 +148,7 @@ class WaiterQueue implements Watcher<NameEvent> {
 }
 
 /** A wait that resolves when its time is up. */
-class Sleep extends Wait<void> {
+class NameFreeWait extends Wait<void> {
   /** Before this time, a check finds the name free only after an event that ends this wait anyway. */
   lastCheckMs = 0;
 

@@ -103,6 +103,20 @@ describe("many updates of one name", () => {
       }),
   );
 
+  test("updates that have no time for a round trip each share writes, and each gets its own result", () =>
+    withHeldName(async (_, a, b, c) => {
+      const update = (index: number) =>
+        (index % 2 === 0 ? b : c).names
+          .update("n", index % 5 === 4 ? () => JSON.parse("") : increment, { timeoutMs: 300 })
+          .then(
+            ({ meta }) => meta,
+            (error: Error) => error.name,
+          );
+      const results = await Promise.all(times(500, update));
+      expect(new Set(results)).toEqual(new Set([...times(400, increment), "SyntaxError"]));
+      expect(a.names.whereis("n")?.meta).toBe(400);
+    }));
+
   test("a queued update that is aborted or throws changes nothing, and the next one runs", () =>
     withHeldName(async (_, __, b) => {
       const abort = new AbortController();

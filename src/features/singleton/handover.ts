@@ -1,19 +1,22 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Member } from "../../groups/types.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
-import { waitAtMost } from "../../kernel/time/clock.ts";
+import { monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
-import type { CandidateStatus } from "./singleton-group.ts";
+import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
 
 /**
  * How long a leaving holder waits for all nodes to learn that it has state to hand over. Without `strict`, the name's release follows
  * in the same log. That wait is short, because a peer that hangs may delay the successor's claim as well, while calls wait.
  */
 const ANNOUNCE = { strict: { minMs: 2_000, roundTrips: 2 }, plain: { minMs: 500, roundTrips: 4 } } as const;
-/** How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. */
+/**
+ * How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. While one is
+ * available, the wait is repeated: until the drain's deadline, or outside a drain for `limits.drainMs`.
+ */
 const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const FETCH_STATE_MS = 5_000;
@@ -66,9 +69,16 @@ export class JobHandover {
   }
 
   async awaitSuccessor(): Promise<void> {
-    const { clock, roundTrips } = this.#core;
-    if (this.#offer !== undefined && this.#group.others().length > 0)
+    const { clock, drainDeadline, limits, roundTrips } = this.#core;
+    const beganAtMs = monotonicNow(clock);
+    for (let waits = this.#group.others().length > 0; waits && this.#offer !== undefined; ) {
       await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#offer.given.promise);
+      const others = this.#group.others();
+      waits =
+        monotonicNow(clock) < (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) &&
+        others.some(({ meta }) => isAvailable(meta)) &&
+        !others.some(({ meta }) => meta.runs);
+    }
     this.pop();
     await this.#stateSent;
   }

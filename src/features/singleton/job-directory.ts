@@ -1,7 +1,10 @@
+import type { NameEvent } from "../../global/types.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
 import type { GroupEvent, Member } from "../../groups/types.ts";
+import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { invariant } from "../../kernel/errors/errors.ts";
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { GroupReader } from "../../machine/types.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
@@ -17,22 +20,26 @@ import {
   MAX_NAME_CHARS,
 } from "./singleton-group.ts";
 
-/** Reads the groups of singletons for the senders on this node, which need not be a candidate itself. */
+/** Reads the groups of singletons for this node's candidates and senders. Its watches do not count toward `limits.watches`. */
 export class SingletonDirectory implements JobDirectory {
   /** How many jobs are stopping on this node. */
   stopping = 0;
   readonly #reader: GroupReader;
   readonly #streams: EventStreams<GroupEvent>;
+  readonly #nameStreams: EventStreams<NameEvent>;
+  readonly #clock: Clock;
   /** Every message to a name asks whether that is a singleton's, which must not build a string. */
   readonly #groups: ReadonlyMap<string, string>;
   readonly #views = new WeakMap<MemberList, { plain: JobView | undefined; strict: JobView | undefined }>();
 
   constructor({ core, scopes }: NodeParts) {
     const reader = core.machine.groups(DEFAULT_SCOPE);
-    const streams = scopes.get(DEFAULT_SCOPE)?.groups.streams;
-    invariant(reader !== undefined && streams !== undefined, "a running node has opened the default scope");
+    const scope = scopes.get(DEFAULT_SCOPE);
+    invariant(reader !== undefined && scope !== undefined, "a running node has opened the default scope");
     this.#reader = reader;
-    this.#streams = streams;
+    this.#streams = scope.groups.streams;
+    this.#nameStreams = scope.names.streams;
+    this.#clock = core.clock;
     this.#groups = reader.indexPrefix(GROUP_PREFIX);
   }
 
@@ -59,10 +66,28 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   watch(name: string, onChange: () => void): () => void {
-    const group = groupOf(name);
-    const watcher = this.#streams.add(group, () => ({ push: onChange, end: onChange }));
-    return () => this.#streams.remove(watcher, group);
+    return watchKey(this.#streams, groupOf(name), onChange);
   }
+
+  watchHolder(name: string, onChange: () => void): () => void {
+    return watchKey(this.#nameStreams, name, onChange);
+  }
+
+  /** Resolves when a singleton's candidates change, when the signal aborts, or after `ms`. */
+  untilChange(name: string, ms: number, signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve) => {
+      const done = (): void => {
+        for (const cancel of cancels) cancel?.();
+        resolve();
+      };
+      const cancels = [this.watch(name, done), this.#clock.after(ms, done), whenAborted(signal, done)];
+    });
+  }
+}
+
+function watchKey<T>(streams: EventStreams<T>, key: string, onChange: () => void): () => void {
+  const watcher = streams.add(key, () => ({ push: onChange, end: onChange }));
+  return () => streams.remove(watcher, key);
 }
 
 function readView(list: MemberList, strict: boolean): JobView | undefined {

@@ -1,18 +1,23 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { asInternal } from "../../kernel/internal-symbols.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { SAME_OUTAGE_MS } from "../../node/connectivity/lost-nodes.ts";
 import type { NodeCore } from "../../node/core.ts";
+import type { Lease } from "../../node/strict/types.ts";
 import { isKeepOldest } from "../../resolve/resolvers.ts";
 import type { Contender, Resolver } from "../../resolve/types.ts";
-import { groupOf, isCandidateStatus } from "./singleton-group.ts";
+import type { Process } from "../../runtime/types.ts";
+import type { SingletonDirectory } from "./job-directory.ts";
+import { checkSameStrictness, groupOf, isCandidateStatus } from "./singleton-group.ts";
 
 /**
  * Resolves the clashes of one run of a singleton. It is asked while this run is the oldest contender. With `keepOldest`, a node
  * with a bad link would win the singleton back after each outage, and end the instance that took over. So that node yields,
  * unless the user has set another resolver.
  */
-export class SingletonResolver {
+class SingletonResolver {
   readonly #core: NodeCore;
   #reconnects = 0;
   #rejoins = 0;
@@ -52,27 +57,74 @@ export class SingletonResolver {
   }
 }
 
+/** A handle to the singleton's name while this node holds it. */
+export interface HeldName {
+  /** Set only for a `strict` singleton. */
+  readonly lease: Lease | undefined;
+  readonly lost: AbortSignal;
+  release(): Promise<void>;
+}
+
+interface NameContext {
+  readonly node: ClusterNode;
+  readonly core: NodeCore;
+  readonly directory: SingletonDirectory;
+}
+
 interface Run {
   readonly name: string;
-  readonly pid: Pid;
+  readonly strict: boolean;
+  readonly process: Process;
+  /** Ends the wait for the name. */
+  readonly leaving: AbortSignal;
   /** Aborts when the run ends, for any reason. */
   readonly stopping: AbortSignal;
 }
 
-/** Aborts `lost` when a run no longer has its name. A watch is needed because `unregister` does not notify the holder. */
-export function watchName(node: ClusterNode, core: NodeCore, run: Run, lost: AbortController): void {
-  const { name, pid, stopping } = run;
+/** Waits until the run's process has the singleton's name. */
+export async function acquireName(context: NameContext, run: Run): Promise<HeldName> {
+  const { core, node } = context;
+  const { name, process } = run;
+  const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: run.leaving };
+  if (run.strict) {
+    const lease = await node.strictNames.register(name, process, asInternal({ ...wait, onLost: "notify" }));
+    return { lease, lost: lease.signal, release: () => lease.release() };
+  }
+  checkSameStrictness(node, name, false);
+  const resolver = new SingletonResolver(core);
+  await node.names.register(name, process, { ...wait, resolve: resolver.resolve });
+  resolver.reset();
+  // Ending the process releases the name.
+  return { lease: undefined, lost: watchName(context, run), release: async () => process.exit() };
+}
+
+/**
+ * Returns a signal that aborts when a run no longer has its name. A watch is needed because `unregister` does not notify the holder.
+ * The run also yields to a strict candidate, because nodes that start together cannot see each other's `strict` option.
+ */
+function watchName({ core, directory }: NameContext, { name, process, stopping }: Run): AbortSignal {
+  if (stopping.aborted) return stopping;
+  const { pid } = process;
+  const lost = new AbortController();
   const names = core.machine.names(DEFAULT_SCOPE);
-  // A clash shows the oldest contender as the holder, but the resolver may still choose this one.
-  const isContender = (): boolean =>
-    names?.visible(name).some(({ owner, serial }) => owner === core.self && serial === serialOfPid(pid)) ===
-    true;
-  // The verdict of a clash ends the run directly.
-  stopping.addEventListener("abort", () => names?.whereis(name)?.pid === pid || lost.abort(), { once: true });
-  const watch = async (): Promise<void> => {
-    for await (const _event of node.names.watch(name, { signal: stopping })) if (!isContender()) lost.abort();
+  const check = (): void => {
+    // A clash shows the oldest contender as the holder, but the resolver may still choose this one.
+    const isContender = names
+      ?.visible(name)
+      .some(({ owner, serial }) => owner === core.self && serial === serialOfPid(pid));
+    const hasStrictRival = directory.candidatesOf(name).some(({ meta }) => meta.strict);
+    if (!stopping.aborted && (isContender !== true || hasStrictRival)) lost.abort();
   };
-  watch().catch((error: unknown) => lost.abort(error));
+  // Events come during a step of the state machine, in which no user code may run.
+  const checkSoon = (): void => nextMicrotask(check);
+  const endWatches = [directory.watch(name, checkSoon), directory.watchHolder(name, checkSoon)];
+  stopping.addEventListener("abort", () => {
+    for (const endWatch of endWatches) endWatch();
+    // The verdict of a clash ends the run directly.
+    if (names?.whereis(name)?.pid !== pid) lost.abort();
+  });
+  check();
+  return lost.signal;
 }
 
 /** Returns the process that holds a strict singleton's name, as its candidates have published it. */

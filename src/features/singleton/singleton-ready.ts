@@ -1,16 +1,15 @@
-import type { ClusterNode } from "../../api/cluster-node.ts";
 import { TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { monotonicNow, pause } from "../../kernel/time/clock.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { MIN_TIMEOUT_TTLS } from "../../node/strict/scope-strict-names.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
 import { checkMethodOptions, keysOf, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
-import { groupOf, isCandidateStatus } from "./singleton-group.ts";
+import type { SingletonDirectory } from "./job-directory.ts";
 
 const OPTION_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
-/** Polling takes none of `limits.watches`, however many requests wait. */
-const POLL_MS = 20;
+/** No event says that the holder's node is no longer suspect. */
+const RECHECK_MS = 1_000;
 
 interface AwaitedJob {
   readonly name: string;
@@ -21,8 +20,8 @@ interface AwaitedJob {
 
 /** Implements `Singleton.ready`. */
 export async function untilRunning(
-  node: ClusterNode,
   { core, leases }: NodeParts,
+  directory: SingletonDirectory,
   { name, runsHere, strict }: AwaitedJob,
   options: WaitingOptions | undefined,
 ): Promise<void> {
@@ -35,13 +34,12 @@ export async function untilRunning(
     core.checkOpen();
     if (runsHere()) return;
     let hint = "";
-    for (const { meta, node: id } of node.groups.sharedMembers(groupOf(name))) {
-      if (!isCandidateStatus(meta)) continue;
-      if (meta.runs && meta.available !== false && id !== node.id && !core.machine.isSuspect(id)) return;
+    for (const { meta, node: id } of directory.candidatesOf(name)) {
+      if (meta.runs && meta.available !== false && id !== core.self && !core.machine.isSuspect(id)) return;
       if (typeof meta.failed === "string") hint = ` It failed on ${id}: ${meta.failed}`;
     }
     const leftMs = endsAtMs - monotonicNow(core.clock);
     if (leftMs <= 0) throw new TimeoutError(`Waiting for the singleton ${quote(name)}`, timeoutMs, [], hint);
-    await pause(core.clock, Math.min(POLL_MS, Math.ceil(leftMs)), signal, () => endsAtMs);
+    await directory.untilChange(name, Math.min(RECHECK_MS, Math.ceil(leftMs)), signal, () => endsAtMs);
   }
 }

@@ -9,7 +9,7 @@ import type { CallbackName } from "../../runtime/callbacks/callbacks.ts";
 import { undelivered } from "../../runtime/calls/reply.ts";
 import type { Delivery } from "../../runtime/processes/delivery.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
-import type { Handler, HandlerContext } from "../../runtime/types.ts";
+import type { Handler, HandlerContext, Process } from "../../runtime/types.ts";
 import { deferred } from "../../runtime/waiting/waits.ts";
 import type { Role, Running, Started } from "./types.ts";
 
@@ -72,6 +72,25 @@ export class SingletonRun<T> {
   async stop(): Promise<T | undefined> {
     this.#waitsFor = "stop";
     return this.#run("stop", () => this.#running?.stop?.());
+  }
+
+  /**
+   * Calls `stop` when the run queue has time for it.
+   *
+   * @param member if it is undefined or ends, `stop` is called at once. A node that has stopped runs no queue
+   */
+  beginStop(member: Process | undefined): Promise<{ readonly stopped: Promise<T | undefined> }> {
+    return new Promise((resolve) => {
+      let stopped: Promise<T | undefined> | undefined;
+      const begin = (): void => {
+        member?.signal.removeEventListener("abort", begin);
+        stopped ??= this.stop();
+        resolve({ stopped });
+      };
+      member?.signal.addEventListener("abort", begin);
+      if (member?.signal.aborted === false) this.#core.runQueue.runTask(begin);
+      else begin();
+    });
   }
 
   /** Encodes the result of `stop` for the handover. @throws InvalidArgumentError, LimitExceededError */

@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
-import { BusClosedError, LimitExceededError, messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
+import { BusClosedError, messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
@@ -13,12 +13,11 @@ import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { RouteReceiver } from "../../node/routes/route-receiver.ts";
-import type { Lease } from "../../node/strict/types.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
-import { type CandidateStatus, checkSameStrictness, groupOf, isAvailable } from "./singleton-group.ts";
-import { SingletonResolver, strictHolderOf, watchName } from "./singleton-name.ts";
+import { type CandidateStatus, groupOf, isAvailable } from "./singleton-group.ts";
+import { acquireName, type HeldName, strictHolderOf } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
 import type { Role, Singleton, Started } from "./types.ts";
 
@@ -47,14 +46,6 @@ const MAX_ERROR_CHARS = 500;
 /** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
 class StartTimeoutError extends TimeoutError {}
 
-/** A handle to the singleton's name while this node holds it. */
-interface HeldName {
-  /** Set only for a `strict` singleton. */
-  readonly lease: Lease | undefined;
-  readonly lost: AbortSignal;
-  release(): Promise<void>;
-}
-
 /** What the candidates of one node share. */
 export interface CandidateContext {
   readonly node: ClusterNode;
@@ -63,6 +54,8 @@ export interface CandidateContext {
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
   runsServiceMethod(): boolean;
+  /** Resolves for one caller after the other, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
+  nextTurn(): Promise<void>;
   untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void>;
 }
 
@@ -155,6 +148,7 @@ export class Candidate<T> implements Singleton {
       (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
     )
       await pause(clock, METHOD_WAIT.pollMs, this.#leaving.signal);
+    if (this.runsHere) await this.#context.nextTurn();
     await this.leave();
   }
 
@@ -218,12 +212,16 @@ export class Candidate<T> implements Singleton {
       role.endAfter(mustFinish ? process.queuedMessages : 0);
     };
     try {
-      const hold = await this.#acquireName(process, stopping.signal);
+      const hold = await acquireName(this.#context, {
+        name: this.#name,
+        strict: this.#strict,
+        process,
+        leaving: this.#leaving.signal,
+        stopping: stopping.signal,
+      });
       hold.lost.addEventListener("abort", end, { once: true });
       this.#leaving.signal.addEventListener("abort", leave, { once: true });
       await this.#runAndRelease(hold, stopping, role);
-      // The watch limit was reached. Fail and back off, because an immediate retry would reach it again.
-      if (hold.lost.reason instanceof LimitExceededError) throw hold.lost.reason;
       await this.#handover.awaitSuccessor();
     } finally {
       this.#leaving.signal.removeEventListener("abort", leave);
@@ -280,7 +278,9 @@ export class Candidate<T> implements Singleton {
       // Do not hand over after losing the name: the next holder may have started already.
       const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
       if (!canHandOver() && !role.hasCleanup) return;
-      const state = await this.#awaitCallback("stop", role.stop(), hold, () => true);
+      // A job that has lost its lease must end now. Others wait for their turn, which does not count as the time of `stop`.
+      const { stopped } = await role.beginStop(hold.lease?.isHeld() === false ? undefined : this.#member);
+      const state = await this.#awaitCallback("stop", stopped, hold, () => true);
       if (state !== undefined && canHandOver()) await this.#handover.offer(role.encodeResult(state));
     } finally {
       directory.stopping -= 1;
@@ -365,33 +365,6 @@ export class Candidate<T> implements Singleton {
       if (drainDeadline.hasPassed(stage)) break;
     }
     return Promise.race([work, this.#member.exited.then(() => Promise.reject(new BusClosedError()))]);
-  }
-
-  async #acquireName(process: Process, stopping: AbortSignal): Promise<HeldName> {
-    const wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: this.#leaving.signal };
-    if (this.#strict) {
-      const options = asInternal({ ...wait, onLost: "notify" });
-      const lease = await this.#node.strictNames.register(this.#name, process, options);
-      return { lease, lost: lease.signal, release: () => lease.release() };
-    }
-    checkSameStrictness(this.#node, this.#name, false);
-    const resolver = new SingletonResolver(this.#core);
-    await this.#node.names.register(this.#name, process, { ...wait, resolve: resolver.resolve });
-    resolver.reset();
-    const lost = new AbortController();
-    watchName(this.#node, this.#core, { name: this.#name, pid: process.pid, stopping }, lost);
-    this.#watchOthers(stopping).catch((error: unknown) => lost.abort(error));
-    // Ending the process releases the name.
-    return { lease: undefined, lost: lost.signal, release: async () => process.exit() };
-  }
-
-  /**
-   * Rejects if a strict candidate appears, to which this node yields. Nodes that start together cannot see each other's `strict`
-   * option.
-   */
-  async #watchOthers(signal: AbortSignal): Promise<void> {
-    for await (const _event of this.#node.groups.watch(groupOf(this.#name), { signal }))
-      checkSameStrictness(this.#node, this.#name, false);
   }
 
   #updateStatus(change: Partial<CandidateStatus>): void {

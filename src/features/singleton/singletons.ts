@@ -22,6 +22,7 @@ export class Singletons {
   readonly #context: CandidateContext;
   /** The candidates that have not begun to leave, by name, each with its `start`. */
   readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
+  #lastTurn = Promise.resolve();
 
   constructor(node: ClusterNode, parts: NodeParts, runsServiceMethod: () => boolean) {
     const { core, messaging } = parts;
@@ -31,9 +32,13 @@ export class Singletons {
       ...{ node, core, directory, runsServiceMethod },
       receiver: messaging.receiver,
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
+      nextTurn: () => {
+        this.#lastTurn = this.#lastTurn.then(() => core.runQueue.runOrWait(() => {}));
+        return this.#lastTurn;
+      },
       untilRunning: (name, strict, options) => {
         const runsHere = (): boolean => this.#candidatesOf(name).some(({ takesCalls }) => takesCalls);
-        return untilRunning(node, parts, { name, strict, runsHere }, options);
+        return untilRunning(parts, directory, { name, strict, runsHere }, options);
       },
     };
   }

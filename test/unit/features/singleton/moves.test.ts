@@ -147,6 +147,22 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       { nodes: 4, seeds: 8 },
     ));
 
+  test("a drain keeps the state for a successor that needs more than 5 s", () =>
+    run(
+      async (sim, [a, b]) => {
+        await startJob(sim, [a]);
+        const handed: unknown[] = [];
+        b.singleton("job", (role) => void handed.push(role.handed), { strict });
+        await sim.sleep(300);
+        sim.pause(b);
+        setTimeout(() => sim.resume(b), 12_000);
+        await a.drain();
+        await sim.eventually(() => handed.length > 0);
+        expect(handed).toEqual([1]);
+      },
+      { seeds: 1, options: { failureDetection: { deadAfterMs: 20_000 } } },
+    ));
+
   test("the last holder handles its mailbox, and later calls fail at once", () =>
     run(async (sim, [a, b]) => {
       const { handled } = await startJob(sim, [a], { handleMs: 20 });

@@ -322,21 +322,12 @@ test("a singleton that restarts many times leaks no listeners", async () => {
   expect(warn).not.toHaveBeenCalled();
 });
 
-test("a singleton that exceeds the node's limit on watchers reports the failure and backs off", async () => {
+test("running singletons use none of limits.watches, and do not count as waiters", async () => {
   const shells = new Shells("singleton without watches");
   const a = await shells.start("a", { limits: { watches: 1 } });
-  const register = a.names.register.bind(a.names);
-  const tries = vi.spyOn(a.names, "register").mockImplementation((...given) => {
-    // Breaks a retry loop that would otherwise block the event loop forever.
-    if (tries.mock.calls.length > 5) void singleton.leave();
-    return register(...given);
-  });
-  const singleton = count(a, "counter", []);
+  const jobs = [count(a, "one", []), count(a, "other", [])];
   await shells.run(500);
-  expect(tries).toHaveBeenCalledTimes(1);
-  expect(a.groups.members("singleton:counter")).toMatchObject([
-    { meta: { failed: expect.stringContaining("watches") } },
-  ]);
+  expect(jobs.map(({ runsHere }) => runsHere)).toEqual([true, true]);
 });
 
 test("a lease-backed singleton's isHeld() is false right after a stall that outlasts its lease", async () => {

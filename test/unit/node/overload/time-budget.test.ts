@@ -70,6 +70,17 @@ const CASES: Record<string, (fixture: Fixture) => unknown> = {
   },
   "the start functions of singletons": ({ node, work }) =>
     all((index) => node.singleton(`job ${index}`, work)),
+  "the stop functions of singletons that leave": async ({ node, work }) => {
+    const jobs = Array.from({ length: COUNT }, (_, index) => node.singleton(`job ${index}`, () => work));
+    await all((index) => jobs[index]?.ready());
+    await all((index) => jobs[index]?.leave());
+  },
+  "the abort listeners of singletons on a draining node": async ({ node, work }) => {
+    await all((index) =>
+      node.singleton(`job ${index}`, ({ signal }) => void signal.addEventListener("abort", work)).ready(),
+    );
+    await node.drain();
+  },
   "the onNotice callbacks of processes on a draining node": async ({ node, work }) => {
     await all(() => node.spawn(undefined, { onNotice: work }));
     await node.drain();

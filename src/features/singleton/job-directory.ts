@@ -4,7 +4,7 @@ import type { GroupEvent, Member } from "../../groups/types.ts";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { invariant } from "../../kernel/errors/errors.ts";
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
-import type { Clock } from "../../kernel/time/clock.ts";
+import type { Clock, IdleUntil } from "../../kernel/time/clock.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { GroupReader } from "../../machine/types.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
@@ -74,13 +74,22 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   /** Resolves when a singleton's candidates change, when the signal aborts, or after `ms`. */
-  untilChange(name: string, ms: number, signal: AbortSignal | undefined): Promise<void> {
+  untilChange(
+    name: string,
+    ms: number,
+    signal: AbortSignal | undefined,
+    idleUntil?: IdleUntil,
+  ): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
         for (const cancel of cancels) cancel?.();
         resolve();
       };
-      const cancels = [this.watch(name, done), this.#clock.after(ms, done), whenAborted(signal, done)];
+      const cancels = [
+        this.watch(name, done),
+        this.#clock.after(ms, done, idleUntil),
+        whenAborted(signal, done),
+      ];
     });
   }
 }

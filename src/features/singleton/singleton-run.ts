@@ -20,7 +20,7 @@ const BAD_RESULT =
  * A job that leaves may first finish some messages: for at most `totalMs` or a share of the drain, and only while none takes
  * longer than `eachMs`, because a handler may be waiting for the job's signal.
  */
-const FINISH = { eachMs: 500, totalMs: 10_000, shareOfDrain: 1 / 3 } as const;
+const FINISH = { recheckMs: 250, eachMs: 500, totalMs: 10_000, shareOfDrain: 1 / 3 } as const;
 
 /** Runs the user's code for one run of a singleton: `start`, the message handler, and `stop`. */
 export class SingletonRun<T> {
@@ -104,11 +104,15 @@ export class SingletonRun<T> {
     }
   }
 
-  /** Ends the run between two messages, once it has handled the current one and `count` more. */
-  endAfter(count: number): void {
+  /**
+   * Ends the run between two messages: when it has handled those that have arrived by now, or when the rest can be passed on.
+   *
+   * @param canPassOn asked every `FINISH.recheckMs`, but not at once, because the other candidates may be leaving too
+   */
+  endAfterMessages(canPassOn: () => boolean): void {
     const { clock, drainDeadline } = this.#core;
     const { process } = this;
-    const hasMessages = this.#isHandling || this.#held !== undefined || count > 0;
+    const hasMessages = this.#isHandling || this.#held !== undefined || process.queuedMessages > 0;
     if (this.#running === undefined || this.#stopSignal.aborted || !hasMessages) {
       this.#end();
       return;
@@ -118,13 +122,20 @@ export class SingletonRun<T> {
       beganAtMs +
       Math.min(FINISH.totalMs, (drainDeadline.endsAtMs - beganAtMs) * FINISH.shareOfDrain) -
       monotonicNow(clock);
-    const last = process.started + count;
+    const last = process.started + process.queuedMessages;
+    let askedAtMs = beganAtMs;
+    const mayEndEarly = (): boolean => {
+      if (monotonicNow(clock) - askedAtMs < FINISH.recheckMs) return false;
+      askedAtMs = monotonicNow(clock);
+      return canPassOn();
+    };
     const setTimer = () => clock.after(Math.max(0, Math.min(FINISH.eachMs, leftMs())), this.#end);
     let cancelTimer = setTimer();
     this.#stopSignal.addEventListener("abort", () => cancelTimer());
     this.#onHandled = () => {
       cancelTimer();
-      if (process.queuedMessages === 0 || process.started >= last || leftMs() <= 0) this.#end();
+      if (process.queuedMessages === 0 || process.started >= last || leftMs() <= 0 || mayEndEarly())
+        this.#end();
       else if (!this.#stopSignal.aborted) cancelTimer = setTimer();
     };
   }

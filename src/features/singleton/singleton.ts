@@ -168,7 +168,8 @@ export class Candidate<T> implements Singleton {
         logger.warn({ singleton: this.#name, error }, FAILED_WARNING);
         this.#updateStatus({
           failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),
-          available: false,
+          // Messages wait for the first retry.
+          available: failures === 0 && !signal.aborted,
         });
         await pause(clock, exponentialBackoff(BACKOFF_MS, failures), signal);
         failures += 1;
@@ -206,10 +207,11 @@ export class Candidate<T> implements Singleton {
     const leave = (): void => {
       this.#updateStatus({ available: false });
       // What the next holder can handle must not take time from `stop`.
-      const hasSuccessor = this.#others().some(({ meta }) => isAvailable(meta));
-      const mustFinish =
-        !hasSuccessor || process.hasMessage((each) => !this.#context.receiver.canReturn(each));
-      role.endAfter(mustFinish ? process.queuedMessages : 0);
+      role.endAfterMessages(
+        () =>
+          this.#others().some(({ meta }) => isAvailable(meta)) &&
+          this.#context.receiver.canReturnAll(process),
+      );
     };
     try {
       const hold = await acquireName(this.#context, {

@@ -91,10 +91,18 @@ export class NameSenders {
   takeBack(route: number, message: OutgoingSend): void {
     try {
       if (this.#context.byRoute.get(route)?.takeBack(message) === true) return;
-    } catch {
-      // `send` has already returned, so a full queue can only be counted.
+    } catch (error) {
+      this.warnOfLoss(error);
     }
     this.#context.core.counts.messages.undelivered += 1;
+  }
+
+  /** Reports a full queue. `send` has already returned, so the error cannot be thrown. */
+  warnOfLoss(error: unknown): void {
+    this.#context.log.warn(
+      { error },
+      "Messages to a name that has moved were dropped, because they exceed a limit.",
+    );
   }
 
   /** Resolves when the sends that are held now have been sent or dropped. Undefined if there are none. */
@@ -108,7 +116,7 @@ export class NameSenders {
 
   /**
    * Called when the node stops gracefully. A send that `flushed()` has confirmed may still come back. So the holders' nodes are told to
-   * forward such sends from now on, and those that have come back are sent again. Never rejects.
+   * forward such sends from now on, and those that have come back or wait for a singleton are sent. Never rejects.
    */
   async finish(timeoutMs: number): Promise<void> {
     const { busy, byRoute, core } = this.#context;
@@ -123,7 +131,7 @@ export class NameSenders {
     } catch {
       // A node that hangs returns nothing in time anyway.
     }
-    const sent = [...busy].flatMap(({ held }) => held.untilSent(true) ?? []);
+    const sent = [...busy].flatMap(({ held, job }) => held.untilSent(job === undefined) ?? []);
     if (sent.length > 0) await waitAtMost(core.clock, Math.max(0, leftMs()), Promise.all(sent));
   }
 

@@ -90,10 +90,21 @@ export class RouteReceiver {
     return true;
   }
 
-  /** True if the message's sender can take it back now. */
-  canReturn({ origin }: Delivery): boolean {
-    const { machine } = this.#core;
-    return origin !== undefined && machine.isUp(origin.node) && !machine.isSuspect(origin.node);
+  /** True if the senders can take back all messages of a process now, and the outbox has ample room for them. */
+  canReturnAll(process: LocalProcess): boolean {
+    const { limits, machine, outbox } = this.#core;
+    let roomBytes = limits.outboundBytes / 2 - outbox.queuedBytes;
+    for (const { bytes, origin } of process.messages()) {
+      roomBytes -= bytes;
+      if (
+        roomBytes < 0 ||
+        origin === undefined ||
+        !machine.isUp(origin.node) ||
+        machine.isSuspect(origin.node)
+      )
+        return false;
+    }
+    return true;
   }
 
   nodeLeft(node: NodeId): void {
@@ -125,8 +136,9 @@ export class RouteReceiver {
     }
     try {
       if (this.#returnSend(delivery, jobName)) return;
-    } catch {
+    } catch (error) {
       // A queue is full, or the sender has a higher `limits.messageBytes`.
+      this.#senders.warnOfLoss(error);
     }
     this.#core.counts.messages.undelivered += 1;
   }

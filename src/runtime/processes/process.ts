@@ -157,9 +157,8 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     return true;
   }
 
-  hasMessage(matches: (delivery: Delivery) => boolean): boolean {
-    for (const delivery of this.#mailbox ?? []) if (delivery !== EXPIRED && matches(delivery)) return true;
-    return false;
+  *messages(): IterableIterator<Delivery> {
+    for (const delivery of this.#mailbox ?? []) if (delivery !== EXPIRED) yield delivery;
   }
 
   /** Takes the matching messages out of the mailbox, and returns them in order. */

@@ -127,9 +127,11 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
 
   test("N1: a flushed send survives if its sender stops as the move begins", () =>
     run(async (sim, [a, b, c]) => {
-      const { handled } = await startJob(sim, [a, b]);
+      const { handled, jobs } = await startJob(sim, [a, b]);
       await c.call(to, 0);
-      const drained = a.drain();
+      const drained = sim
+        .sleep(sim.random() * 5)
+        .then(() => (sim.seed === "1" ? jobs[0].leave() : a.drain()));
       c.send(to, 1);
       await c.flushed();
       await Promise.all([c.stop(), drained, sim.sleep(1_000)]);
@@ -162,6 +164,26 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       },
       { seeds: 1, options: { failureDetection: { deadAfterMs: 20_000 } } },
     ));
+
+  test("N1: messages wait for the first retry of the only successor", () =>
+    run(async (sim, [a, b, c]) => {
+      const { handled } = await startJob(sim, [a]);
+      let starts = 0;
+      const job = { handle: (message: unknown) => void handled.push(message) };
+      b.singleton("job", async () => (++starts > 1 ? job : Promise.reject(new Error("busy"))), { strict });
+      await sim.sleep(300);
+      await Promise.all([traffic(sim, c, 50, 30), a.drain()]);
+      expect(handled).toEqual(range(50));
+    }));
+
+  test("the holder handles its mailbox if all candidates drain together", () =>
+    run(async (sim, [a, b, c]) => {
+      const { handled } = await startJob(sim, [a, b], { handleMs: 20 });
+      const sent = traffic(sim, c, 50, 0);
+      await sim.sleep(100);
+      await Promise.all([a.drain(), b.drain(), sent]);
+      expect(handled).toEqual(range(50));
+    }));
 
   test("the last holder handles its mailbox, and later calls fail at once", () =>
     run(async (sim, [a, b]) => {

@@ -193,7 +193,7 @@ export class NameTable {
   count(node?: NodeId, prefix = ""): number {
     if (prefix === "") return node === undefined ? this.#heldCount : (this.#owners.get(node)?.heldCount ?? 0);
     let count = 0;
-    for (const present of this.#byName.values()) {
+    for (const present of this.#candidates(prefix)) {
       const holder = this.#holderAmong(present);
       if (holder?.name.startsWith(prefix) && (node === undefined || holder.owner === node)) count += 1;
     }

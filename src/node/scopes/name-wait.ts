@@ -12,6 +12,7 @@ export class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
   readonly #streams: EventStreams<NameEvent>;
   readonly #scope: string;
   readonly #name: string;
+  readonly #open: { count: number };
 
   constructor(
     core: NodeCore,
@@ -19,6 +20,7 @@ export class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
     scope: string,
     name: string,
     options: WaitOptions,
+    open: { count: number },
   ) {
     super(core.waits, options);
     this.chargeBytes(memoryOfRequest(name));
@@ -26,6 +28,8 @@ export class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
     this.#scope = scope;
     this.#streams = streams;
     this.#name = name;
+    this.#open = open;
+    open.count += 1;
   }
 
   protected override hint(): string {
@@ -40,6 +44,7 @@ export class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
   end(): void {}
 
   protected override onSettled(): void {
+    this.#open.count -= 1;
     this.#streams.remove(this, this.#name);
   }
 }

@@ -40,6 +40,7 @@ export class ScopeNames implements Names {
   /** The open watches, which receive the state machine's name events. */
   readonly streams: EventStreams<NameEvent>;
   readonly #waiting: WaitingRegistrations;
+  readonly #holderWaits = { count: 0 };
   readonly #updates: NameUpdates;
 
   constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
@@ -137,7 +138,10 @@ export class ScopeNames implements Names {
       return (
         this.#reader.whereis(name) ??
         this.#core.requests.rejectIfFull() ??
-        this.streams.add(name, () => new NameWait(this.#core, this.streams, this.#scope, name, wait)).promise
+        this.streams.add(
+          name,
+          () => new NameWait(this.#core, this.streams, this.#scope, name, wait, this.#holderWaits),
+        ).promise
       );
     }) as Promise<Registration<Meta>>;
   }
@@ -222,7 +226,7 @@ export class ScopeNames implements Names {
 
   /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
   static countWaiters(names: ScopeNames): number {
-    return names.streams.internalWatchers - names.#waiting.watchers + names.#waiting.size;
+    return names.#holderWaits.count + names.#waiting.size;
   }
 
   #registerWhenFree(

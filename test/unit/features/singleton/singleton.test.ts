@@ -328,6 +328,7 @@ test("running singletons use none of limits.watches, and do not count as waiters
   const jobs = [count(a, "one", []), count(a, "other", [])];
   await shells.run(500);
   expect(jobs.map(({ runsHere }) => runsHere)).toEqual([true, true]);
+  expect(a.stats().awaitingNames).toBe(0);
 });
 
 test("a lease-backed singleton's isHeld() is false right after a stall that outlasts its lease", async () => {

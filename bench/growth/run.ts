@@ -6,6 +6,8 @@ import { dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
 import { replaceWritten } from "../results/report.ts";
 import { buildWorkers } from "../runner/build.ts";
+import { TIMEOUT_MS } from "./load/pair.ts";
+import { HEADING, measureRow, selectScenarios } from "./load/table.ts";
 import { drawPlot } from "./plot.ts";
 import { type Curve, writeTable } from "./report.ts";
 import type { GrowthOptions } from "./worker.ts";
@@ -14,6 +16,7 @@ const PLOT = "growth.svg";
 
 const USAGE = `npm run bench:growth -- [options]
 
+  --load NAMES      fills limits and backlogs instead: all, limits, backlogs, or names such as monitors,clashes
   --to-limit WHAT   only names, members, groups or subscribers, and up to a million
   --quick           few items: to see that it runs, not for figures
   --docs FILE       puts the table into a Markdown file besides, and the plot beside it as ${PLOT}`;
@@ -26,21 +29,27 @@ const NODE_OPTIONS = [
   "--max-old-space-size=4096",
 ];
 
+const interruption = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => interruption.abort());
+
 try {
   const {
     help,
     quick = false,
     docs,
+    load,
     "to-limit": toLimit,
   } = parseArgs({
     options: {
       help: { type: "boolean", short: "h" },
       quick: { type: "boolean" },
+      load: { type: "string" },
       docs: { type: "string" },
       "to-limit": { type: "string" },
     },
   }).values;
   if (help) console.log(USAGE);
+  else if (load !== undefined) await measureLoad(load, quick, docs);
   else publish(await measure({ quick, toLimit }), docs);
 } catch (error) {
   process.exitCode = 1;
@@ -49,21 +58,48 @@ try {
 
 async function measure(options: GrowthOptions): Promise<readonly Curve[]> {
   using build = buildWorkers();
-  const running = promisify(execFile)(process.execPath, [
-    ...NODE_OPTIONS,
-    build.growthWorker,
-    JSON.stringify(options),
-  ]);
-  for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => running.child.kill());
-  const { stdout, stderr } = await running;
+  return await runWorker(build.growthWorker, options);
+}
+
+async function measureLoad(names: string, quick: boolean, docs: string | undefined): Promise<void> {
+  const scenarios = selectScenarios(names);
+  using build = buildWorkers();
+  let table = `Processor time, ${measuredOn()}.\n\n${HEADING}`;
+  console.log(table);
+  for (const scenario of scenarios) {
+    const { row, isOk } = await measureRow(scenario, quick, (options) =>
+      runWorker(build.loadWorker, options, TIMEOUT_MS),
+    );
+    interruption.signal.throwIfAborted();
+    console.log(row);
+    table += `\n${row}`;
+    if (!isOk) process.exitCode = 1;
+  }
+  if (docs !== undefined)
+    writeFileSync(
+      docs,
+      replaceWritten(readFileSync(docs, "utf8"), "bench:growth", table, "--load all --docs"),
+    );
+}
+
+async function runWorker<T>(program: string, options: object, timeout = 0): Promise<T> {
+  const words = [...NODE_OPTIONS, program, JSON.stringify(options)];
+  const running = promisify(execFile)(process.execPath, words, { signal: interruption.signal, timeout });
+  const { stdout, stderr } = await running.catch((error) => {
+    throw error.killed === true ? new Error(`The measurement did not finish in ${timeout} ms.`) : error;
+  });
   process.stderr.write(stderr);
   return JSON.parse(stdout);
 }
 
+function measuredOn(): string {
+  const machine = `${cpus().length} cores (${cpus()[0]?.model}), Node.js ${process.version}`;
+  return `measured on ${new Date().toISOString().slice(0, 10)}: ${machine}`;
+}
+
 function publish(curves: readonly Curve[], docs: string | undefined): void {
   if (curves.length === 0) throw new Error(`--to-limit names nothing that is measured.\n\n${USAGE}`);
-  const machine = `${cpus().length} cores (${cpus()[0]?.model}), Node.js ${process.version}`;
-  const table = `Processor time and memory per item, measured on ${new Date().toISOString().slice(0, 10)}: ${machine}.\n\n${writeTable(curves)}`;
+  const table = `Processor time and memory per item, ${measuredOn()}.\n\n${writeTable(curves)}`;
   console.log(table);
   if (docs === undefined) return;
   const text = `![Cost per item against the number of items](${PLOT})\n\n${table}`;

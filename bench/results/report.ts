@@ -58,8 +58,8 @@ export function replaceFigures(page: string, report: BenchReport): string {
 }
 
 /** Replaces what stands between the two lines that mark the part of an npm script in a page. */
-export function replaceWritten(page: string, script: string, text: string): string {
-  const first = `<!-- Written by \`npm run ${script} -- --docs\`. -->`;
+export function replaceWritten(page: string, script: string, text: string, flags = "--docs"): string {
+  const first = `<!-- Written by \`npm run ${script} -- ${flags}\`. -->`;
   const last = "<!-- End of what it writes. -->";
   const begin = page.indexOf(first);
   const end = page.indexOf(last, begin);

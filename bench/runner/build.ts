@@ -10,6 +10,7 @@ export interface Build extends Disposable {
   readonly folder: string;
   readonly worker: string;
   readonly growthWorker: string;
+  readonly loadWorker: string;
 }
 
 /**
@@ -24,6 +25,7 @@ export function buildWorkers(): Build {
     folder: compiled.folder,
     worker: join(compiled.folder, "bench", "worker.js"),
     growthWorker: join(compiled.folder, "bench", "growth", "worker.js"),
+    loadWorker: join(compiled.folder, "bench", "growth", "load", "worker.js"),
     [Symbol.dispose]: () => compiled[Symbol.dispose](),
   };
 }

@@ -1,3 +1,4 @@
+import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { ByteBudget, MemoryLimit } from "../../kernel/memory/byte-budget.ts";
 import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { Delivery } from "./delivery.ts";
@@ -20,7 +21,7 @@ interface Chunk {
 }
 
 /** Counts the messages dropped just before message number `before`. There are never more gaps than queued messages. */
-interface Gap {
+interface Gap extends Linked<Gap> {
   readonly before: number;
   missed: number;
 }
@@ -37,7 +38,7 @@ export class Mailbox {
   #head: Chunk | undefined;
   #tail: Chunk | undefined;
   readonly #inbound: ByteBudget;
-  #gaps: Gap[] | undefined;
+  #gaps: LinkedList<Gap> | undefined;
   /** How many messages have left the queue. */
   dequeuedCount = 0;
   /** How many of the queued messages are calls. */
@@ -158,11 +159,11 @@ export class Mailbox {
   }
 
   noteDropped(): void {
-    this.#gaps ??= [];
-    const last = this.#gaps.at(-1);
+    this.#gaps ??= new LinkedList();
+    const last = this.#gaps.newest;
     const before = this.dequeuedCount + this.length;
     if (last?.before === before) last.missed += 1;
-    else this.#gaps.push({ before, missed: 1 });
+    else this.#gaps.push({ before, missed: 1, older: undefined, newer: undefined, list: undefined });
   }
 
   /** Returns and resets the number of messages that were dropped before the most recently dequeued message. */
@@ -181,9 +182,12 @@ export class Mailbox {
     });
   }
 
-  #takeGaps(gaps: Gap[]): number {
+  #takeGaps(gaps: LinkedList<Gap>): number {
     let missed = 0;
-    while ((gaps[0]?.before ?? this.dequeuedCount) < this.dequeuedCount) missed += gaps.shift()?.missed ?? 0;
+    for (let gap = gaps.oldest; gap !== undefined && gap.before < this.dequeuedCount; gap = gaps.oldest) {
+      missed += gap.missed;
+      gaps.remove(gap);
+    }
     return missed;
   }
 

@@ -1,5 +1,6 @@
 import { types } from "node:util";
 import type { Notice } from "../../global/types.ts";
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
 import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import type { Pid } from "../../kernel/ids.ts";
@@ -57,7 +58,7 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
   #onEnd: Set<() => void> | undefined;
   #controller: AbortController | undefined;
   /** Notices that wait for the time budget. They run before any message. */
-  #notices: (() => void)[] | undefined;
+  #notices: BoundedQueue<() => void> | undefined;
   /** The promise of the latest `onNotice`, until it settles. */
   #notice: Promise<unknown> | undefined;
 
@@ -191,7 +192,7 @@ export class LocalProcess implements Process, Runnable, CallbackSite {
     if (this.isInternal || (this.#notices === undefined && runQueue.tryTake()))
       return this.#runNotice(notice);
     return new Promise((resolve) => {
-      this.#notices ??= [];
+      this.#notices ??= new BoundedQueue({ name: "notices", items: Number.MAX_SAFE_INTEGER });
       this.#notices.push(() => resolve(this.#runNotice(notice)));
       runQueue.add(this);
     });

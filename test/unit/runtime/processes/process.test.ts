@@ -7,6 +7,7 @@ import { checkReason } from "../../../../src/node/process-host.ts";
 import { Callbacks } from "../../../../src/runtime/callbacks/callbacks.ts";
 import type { Failure, ReplyTo } from "../../../../src/runtime/calls/reply.ts";
 import { Delivery } from "../../../../src/runtime/processes/delivery.ts";
+import { Mailbox } from "../../../../src/runtime/processes/mailbox.ts";
 import { LocalProcess } from "../../../../src/runtime/processes/process.ts";
 import type { ProcessHost, ProcessSettings } from "../../../../src/runtime/processes/process-types.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
@@ -416,5 +417,56 @@ describe("the time budget of a process", () => {
     expect(onNotice).not.toHaveBeenCalled();
     clock.runUntil(0);
     expect(onNotice).toHaveBeenCalledTimes(200);
+  });
+});
+
+describe("long queues of a process", () => {
+  const COUNT = 1_000;
+
+  /** Counts the items that `Array.shift` has to move during `run`. */
+  function countShiftedItems(run: () => void): number {
+    const { shift } = Array.prototype;
+    let moved = 0;
+    Array.prototype.shift = function (this: unknown[]) {
+      moved += this.length;
+      return shift.call(this);
+    };
+    try {
+      run();
+    } finally {
+      Array.prototype.shift = shift;
+    }
+    return moved;
+  }
+
+  test("running a notice does not move the other notices", () => {
+    const { clock, queue, spawn } = setUp();
+    vi.spyOn(queue, "tryTake").mockReturnValueOnce(false);
+    const seen: unknown[] = [];
+    const process = spawn(undefined, { onNotice: (notice) => void seen.push(notice) });
+    const notices = Array.from({ length: COUNT }, (_, index) => ({
+      kind: "leaseLost" as const,
+      name: `${index}`,
+      scope: "",
+    }));
+    for (const notice of notices) void process.notify(notice);
+    expect(seen).toEqual([]);
+    expect(countShiftedItems(() => clock.runUntil(0))).toBeLessThan(COUNT);
+    expect(seen).toEqual(notices);
+  });
+
+  test("reporting missed messages does not move the other gaps", () => {
+    const mailbox = new Mailbox(COUNT, new ByteBudget("inboundBytes", 2 ** 30));
+    for (let index = 0; index < COUNT; index += 1) {
+      mailbox.noteDropped();
+      mailbox.noteDropped();
+      mailbox.push(new Delivery({ content: index, bytes: 1 }, undefined, undefined, undefined));
+    }
+    const missed: number[] = [];
+    const moved = countShiftedItems(() => {
+      while (mailbox.shift() !== undefined) missed.push(mailbox.takeMissed());
+    });
+    expect(moved).toBeLessThan(COUNT);
+    expect(missed).toEqual(new Array(COUNT).fill(2));
   });
 });

@@ -22,6 +22,8 @@ export class ProcessTable {
   readonly #counts: Counts;
   readonly #allowed: number;
   readonly #bySerial = new HashTable<number, LocalProcess>();
+  readonly #busy: number[] = [];
+  readonly #withUserWork: number[] = [];
   #serial = 0;
   #privateSerial = PRIVATE_SERIALS;
 
@@ -42,17 +44,25 @@ export class ProcessTable {
   }
 
   get idle(): boolean {
-    for (const process of this.#bySerial.values()) {
-      if (!process.idle) return false;
-    }
-    return true;
+    return !this.#isAny(this.#busy, (process) => !process.idle);
   }
 
   /** True if a user's process still has messages or a notice to handle. */
   get hasUserWork(): boolean {
-    for (const process of this.#bySerial.values())
-      if (!process.isInternal && (!process.idle || process.isHandlingNotice)) return true;
-    return false;
+    return this.#isAny(
+      this.#withUserWork,
+      (process) => !process.isInternal && (!process.idle || process.isHandlingNotice),
+    );
+  }
+
+  /** A drain polls this, so it scans the table only when none of the serials that the last scan `found` matches any more. */
+  #isAny(found: number[], matches: (process: LocalProcess) => boolean): boolean {
+    for (; found.length > 0; found.pop()) {
+      const process = this.get(found.at(-1) as number);
+      if (process !== undefined && matches(process)) return true;
+    }
+    for (const process of this.#bySerial.values()) if (matches(process)) found.push(process.serial);
+    return found.length > 0;
   }
 
   /** @throws LimitExceededError */

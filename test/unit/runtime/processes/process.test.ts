@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { ExitReason } from "../../../../src/kernel/exit-reason.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../../src/kernel/ids.ts";
 import { warningsToStderr } from "../../../../src/kernel/logging/logger.ts";
@@ -9,10 +9,12 @@ import type { Failure, ReplyTo } from "../../../../src/runtime/calls/reply.ts";
 import { Delivery } from "../../../../src/runtime/processes/delivery.ts";
 import { Mailbox } from "../../../../src/runtime/processes/mailbox.ts";
 import { LocalProcess } from "../../../../src/runtime/processes/process.ts";
+import { ProcessTable } from "../../../../src/runtime/processes/process-table.ts";
 import type { ProcessHost, ProcessSettings } from "../../../../src/runtime/processes/process-types.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { RunQueue, TimeBudget } from "../../../../src/runtime/scheduling/run-queue.ts";
 import { StageScheduler } from "../../../../src/runtime/scheduling/stage-scheduler.ts";
+import type { Counts } from "../../../../src/runtime/telemetry/counts.ts";
 import type { Handler } from "../../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
@@ -94,7 +96,7 @@ function setUp() {
   };
   const send = (process: LocalProcess, message: unknown, reply?: Reply) =>
     process.deliver(new Delivery({ content: message, bytes: 1 }, undefined, undefined, reply));
-  return { clock, counts, ends, queue, send, spawn };
+  return { clock, counts, ends, host, queue, send, spawn };
 }
 
 const throwHostile = () => {
@@ -469,4 +471,24 @@ describe("long queues of a process", () => {
     expect(moved).toBeLessThan(COUNT);
     expect(missed).toEqual(new Array(COUNT).fill(2));
   });
+});
+
+test.each([
+  ["idle", true],
+  ["hasUserWork", false],
+] as const)("a drain that polls %s does not check every process each time", (property, whenDone) => {
+  const { clock, host, send, spawn } = setUp();
+  const { settings } = spawn(() => {});
+  const table = new ProcessTable(node, host, {} as Counts, 1_000);
+  const all = Array.from({ length: 1_000 }, () => table.create(settings));
+  const checks = vi.spyOn(LocalProcess.prototype, "idle", "get");
+  onTestFinished(() => checks.mockRestore());
+  send(all[999] as LocalProcess, "work");
+  for (let poll = 0; poll < 20; poll += 1) expect(table[property]).toBe(!whenDone);
+  expect(checks.mock.calls.length).toBeLessThan(2 * all.length);
+  clock.runUntil(0);
+  send(all[0] as LocalProcess, "later work");
+  expect(table[property]).toBe(!whenDone);
+  clock.runUntil(0);
+  expect(table[property]).toBe(whenDone);
 });

@@ -18,7 +18,7 @@ export interface Pair extends AsyncDisposable {
 }
 
 /** The limit for a whole scenario. It is also the nodes' timeout, so that a slow machine changes no result. */
-export const TIMEOUT_MS = 300_000;
+export const TIMEOUT_MS = 600_000;
 
 export async function startPair({ natsPort, redisPort }: Servers): Promise<Pair> {
   const cluster = `growth-${randomUUID()}`;

@@ -35,6 +35,8 @@ export class WatcherRecord {
   #sentCount = 0;
   /** Exits up to this number predate the last full watch list. Those that the list named are resent under new numbers. */
   #sentBeforeResync = 0;
+  /** The last exit that the watcher had received at its latest check. */
+  #confirmed = 0;
   /** The most recent exit notifications. The last one has number `#sentCount`. */
   #recent: SentExit[] = [];
   #trimAbove = 2 * MAX_EXITS_IN_FLIGHT;
@@ -77,10 +79,9 @@ export class WatcherRecord {
     // Trim in batches, because slicing an array is O(n).
     if (this.#recent.length > this.#trimAbove) {
       const inFlight = this.#recent.filter((sent) => this.#isInFlight(sent)).length;
-      const kept = Math.min(MAX_EXITS_ON_SLOW_PATH, Math.max(MAX_EXITS_IN_FLIGHT, inFlight));
-      this.#trimAbove = 2 * kept;
-      this.#recent = this.#recent.slice(-kept);
-      this.#lastBySerial = new Map(this.#recent.map((sent) => [sent.serial, sent]));
+      // Without the unconfirmed exits, the next check needs the full list. Keep them while that list would be longer.
+      const unconfirmed = Math.min(this.#sentCount - this.#confirmed, this.serials.size);
+      this.#keepLast(Math.max(MAX_EXITS_IN_FLIGHT, Math.min(MAX_EXITS_ON_SLOW_PATH, inFlight), unconfirmed));
     }
     return first;
   }
@@ -94,12 +95,19 @@ export class WatcherRecord {
     if (seen > this.#sentCount) return { kind: "different" };
     const from = Math.max(seen, this.#sentBeforeResync);
     const missing = this.#sentCount - from;
+    const isCatchingUp = missing > MAX_EXITS_IN_FLIGHT && from > this.#confirmed;
+    this.#confirmed = from;
+    if (missing === 0 && this.#recent.length > 2 * MAX_EXITS_IN_FLIGHT) this.#keepLast(MAX_EXITS_IN_FLIGHT);
     if (missing > this.#recent.length) return { kind: "different" };
     const ends = missing === 0 ? [] : this.#recent.slice(-missing);
     const watched = ends.filter((sent) => sent.isWatched);
     const digest = watched.reduce((sum, sent) => addToDigest(sum, sent.serial), this.#digest);
     if (count !== this.serials.size + watched.length || hash !== digest) return { kind: "different" };
+    // Resending would lengthen the watcher's backlog. If the rest is lost, its next check shows no progress.
+    if (isCatchingUp) return { kind: "same" };
     if (ends.every((sent) => this.#isInFlight(sent))) return { kind: "same" };
+    // Requests for the full list back off, while resends would be repeated at each check.
+    if (missing > 2 * MAX_EXITS_ON_SLOW_PATH) return { kind: "different" };
     for (const sent of ends) sent.sentAtMs = this.#path.nowMs();
     return { kind: "behind", first: from + 1, serials: ends.map((sent) => sent.serial) };
   }
@@ -125,6 +133,13 @@ export class WatcherRecord {
     this.resyncs = 0;
     this.resyncAfterMs = 0;
     return incoming.serials;
+  }
+
+  #keepLast(count: number): void {
+    this.#trimAbove = 2 * count;
+    if (count >= this.#recent.length) return;
+    this.#recent = this.#recent.slice(-count);
+    this.#lastBySerial = new Map(this.#recent.map((sent) => [sent.serial, sent]));
   }
 
   /** True if a checksum that arrives now may have been computed before the notification reached the watcher. */

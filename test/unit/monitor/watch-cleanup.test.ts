@@ -109,3 +109,27 @@ test("a burst of process exits on a high-latency link triggers no resync of proc
   record.recordExits(serials);
   expect(record.check(serials.length, serials.reduce(addToDigest, 0), 0)).toEqual({ kind: "same" });
 });
+
+test("a watcher that lags behind a burst of exits is repaired only when it stops making progress", () => {
+  const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
+  const lag = 3 * MAX_EXITS_IN_FLIGHT;
+  const serials = Array.from({ length: 10 * lag }, (_, index) => index + 1);
+  for (const serial of serials) record.add(serial);
+  const exit = (start: number) => {
+    for (const serial of serials.slice(start, start + lag)) {
+      record.remove(serial);
+      record.recordExits([serial]);
+    }
+  };
+  const check = (seen: number, lost: number[] = []) => {
+    const watched = [...lost, ...serials.slice(seen)];
+    return record.check(watched.length, watched.reduce(addToDigest, 0), seen).kind;
+  };
+  exit(0);
+  for (const seen of [lag, 2 * lag, 3 * lag]) {
+    exit(seen);
+    expect(check(seen)).toBe("same");
+  }
+  expect(check(3 * lag)).toBe("behind");
+  expect(check(3 * lag + 2, [3 * lag + 1])).toBe("different");
+});

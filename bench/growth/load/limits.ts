@@ -7,6 +7,7 @@ import {
   type Lease,
   memoryObjects,
   type ObjectStore,
+  type Process,
 } from "../../../src/index.ts";
 import { parseOptions } from "../../../src/node/options.ts";
 import { sendInLanes } from "../../load/sending.ts";
@@ -15,7 +16,7 @@ import { gate, inTurns, range, type Scenario, takeTurn } from "./scenario.ts";
 
 const DEFAULT_LIMITS = parseOptions({ cluster: "growth", bus: embeddedBus() }).limits;
 const LANES = 256;
-const LISTENERS_PER_TOPIC = 10;
+const SUBSCRIBERS_PER_TOPIC = 10;
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),
@@ -60,8 +61,15 @@ const subscriptions = limit("subscriptions", async ({ here, there }, size) => {
   const arrivals = expecting(size);
   const receive = (): void => arrivals.add();
   const [receiver, sender] = [createPubSub(here), createPubSub(there)];
-  const topics = Math.ceil(size / LISTENERS_PER_TOPIC);
-  const all = await inTurns(size, (item) => receiver.subscribe(`topic-${item % topics}`, receive));
+  const topics = Math.ceil(size / SUBSCRIBERS_PER_TOPIC);
+  // A million listener functions would also fill `limits.processes`.
+  const subscribers = await inTurns(Math.max(topics, SUBSCRIBERS_PER_TOPIC), () => here.spawn(receive));
+  const all = await inTurns(size, (item) =>
+    receiver.subscribe(
+      `topic-${Math.floor(item / SUBSCRIBERS_PER_TOPIC)}`,
+      subscribers[item % subscribers.length] as Process,
+    ),
+  );
   await here.settled();
   await inTurns(topics, (topic) => sender.broadcast(`topic-${topic}`, "hello"));
   await arrivals.completion;

@@ -161,7 +161,7 @@ export interface NodeMachinePort {
 export interface NameReader {
   whereis(name: string): Registration | undefined;
   /** Returns the live registrations of a name. There are several while a clash is being resolved. */
-  visible(name: string): readonly { readonly owner: NodeId; readonly serial: number }[];
+  visible(name: string): readonly { readonly owner: NodeId; readonly serial: number; readonly meta: Value }[];
   list(prefix?: string): readonly Registration[];
   count(node?: NodeId, prefix?: string): number;
   namesOf(pid: Pid): readonly string[];

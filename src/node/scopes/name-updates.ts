@@ -15,6 +15,9 @@ import { encodeMeta } from "./table-capacity.ts";
 /** Limits the work that one conflict wastes, and the time for which `change` functions block the event loop. */
 const MAX_UPDATES_PER_WRITE = 1_000;
 
+/** After this many conflicts an update writes alone, so that a busy writer on another node cannot make the whole queue repeat. */
+const MAX_OVERLAPPING_WRITES = 3;
+
 type Change = (meta: unknown) => unknown;
 
 interface QueuedUpdate extends Linked<QueuedUpdate> {
@@ -22,7 +25,9 @@ interface QueuedUpdate extends Linked<QueuedUpdate> {
   readonly change: Change;
   readonly wait: WaitOptions;
   readonly leftMs: () => number;
-  /** Resolves when the update is the first of its queue, or with its result if it was part of a shared write. */
+  /** True during a write that changes nothing. Such a write keeps the revision, so the next update need not wait for it. */
+  isOverlappable?: boolean;
+  /** Resolves when the update may write, or with its result if it was part of a shared write. */
   turn?: Wait<Registration | undefined>;
 }
 
@@ -52,16 +57,16 @@ export class NameUpdates {
     let queued: QueuedUpdate | undefined;
     try {
       // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
-      for (let isFirst = true; ; isFirst = false) {
+      for (let writes = 0; ; ) {
         const current = this.#reader.whereis(name);
         if (current === undefined) break;
         // A queued update was admitted before, and must not be refused because of those behind it.
         const refusal = queued === undefined ? requests.rejectIfFull(wait) : undefined;
         if (refusal !== undefined) return refusal;
         // A write on this node normally takes effect at once, so it queues only after a conflict.
-        if (current.node !== self || !isFirst)
+        if (current.node !== self || writes > 0)
           queued ??= this.#enqueue(`${current.node} ${name}`, change, wait, leftMs);
-        if (queued?.older !== undefined) {
+        if (queued !== undefined && !mayWrite(queued)) {
           try {
             queued.turn = new Wait<Registration | undefined>(waits, left()).chargeBytes(
               memoryOfRequest(name),
@@ -74,12 +79,17 @@ export class NameUpdates {
           continue;
         }
         const meta = this.#apply(change, current.meta);
+        writes += 1;
+        if (queued !== undefined && writes <= MAX_OVERLAPPING_WRITES)
+          this.#overlapIfUnchanged(name, queued, meta);
         try {
           const answer = await this.#write(current, meta, left());
           if (answer.kind !== "conflict") return expectRegistration(answer);
         } catch (error) {
           failQueueIfDown(queued, error);
           throw failures.explain(error, site, wait);
+        } finally {
+          if (queued !== undefined) queued.isOverlappable = false;
         }
       }
     } finally {
@@ -90,6 +100,11 @@ export class NameUpdates {
 
   #apply(change: Change, meta: unknown): Value {
     return encodeMeta(this.#core, syncResult("change", change(meta)));
+  }
+
+  #overlapIfUnchanged(name: string, update: QueuedUpdate, meta: Value): void {
+    update.isOverlappable = this.#reader.visible(name)[0]?.meta.equals(meta) === true;
+    if (update.isOverlappable) update.newer?.turn?.resolve(undefined);
   }
 
   #write({ name, revision }: Registration, meta: Value, wait: WaitOptions) {
@@ -157,6 +172,11 @@ export class NameUpdates {
       failQueueIfDown(first, error);
     }
   }
+}
+
+/** The oldest update is not overlappable during a shared write, so no update of that write can be woken and applied twice. */
+function mayWrite({ list, older }: QueuedUpdate): boolean {
+  return older === undefined || (older.isOverlappable === true && list?.oldest?.isOverlappable === true);
 }
 
 function isLate(update: QueuedUpdate | undefined): boolean {

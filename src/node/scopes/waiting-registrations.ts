@@ -31,8 +31,6 @@ interface Waiter extends Linked<Waiter> {
 export class WaitingRegistrations {
   /** The number of calls that wait, or have waited and are trying again. */
   size = 0;
-  /** The number of queues that watch their name. */
-  watchers = 0;
   readonly #core: NodeCore;
   readonly #reader: NameReader;
   readonly #streams: EventStreams<NameEvent>;
@@ -99,7 +97,6 @@ export class WaitingRegistrations {
     if (!queue.isWatching) {
       this.#streams.add(waiter.name, () => queue);
       queue.isWatching = true;
-      this.watchers += 1;
     }
     const delayMs = this.#mayGetName(waiter) ? QUICK_RETRY_MS : CHECK_MS;
     const sleep = new NameFreeWait(waits, { ...wait, timeoutMs: Math.min(wait.timeoutMs, delayMs) });
@@ -123,7 +120,7 @@ export class WaitingRegistrations {
     if (next !== undefined && this.#mayGetName(next)) next.sleep?.wake();
     if (queue.waiters.size > 0) return;
     this.#queues.delete(key);
-    if (this.#streams.remove(queue, waiter.name)) this.watchers -= 1;
+    this.#streams.remove(queue, waiter.name);
   }
 }
 

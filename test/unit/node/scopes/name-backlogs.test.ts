@@ -117,6 +117,31 @@ describe("many updates of one name", () => {
       expect(a.names.whereis("n")?.meta).toBe(400);
     }));
 
+  test("updates that change nothing do not take a round trip each", () =>
+    withHeldName(async (sim, _, b) => {
+      const updates = Promise.all(times(100, () => b.names.update("n", () => 1, PATIENT)));
+      expect(await Promise.race([codeOf(updates), sim.sleep(200)])).toBe("OK");
+    }));
+
+  test("an update that changes nothing lets no later command overtake the next update", () =>
+    withHeldName(async (_, __, b) => {
+      const results = await Promise.all([
+        codeOf(b.names.update("n", () => 0)),
+        codeOf(b.names.update("n", () => 1)),
+        b.names.unregister("n"),
+      ]);
+      expect(results).toEqual(["OK", "OK", true]);
+    }));
+
+  test("an update that seemed to change nothing stays ahead of the next one after a conflict", () =>
+    withHeldName(async (_, a, b) => {
+      await Promise.all([
+        a.names.update("n", () => 7),
+        ...[0, 0, 1].map((meta) => b.names.update("n", () => meta)),
+      ]);
+      expect(a.names.whereis("n")?.meta).toBe(1);
+    }));
+
   test("a queued update that is aborted or throws changes nothing, and the next one runs", () =>
     withHeldName(async (_, __, b) => {
       const abort = new AbortController();

@@ -53,7 +53,13 @@ const server = createServer(async (request, response) => {
 await once(server.listen(Number(env.PORT || 3000), host), "listening");
 
 // Last, so that the program is not ready before it can serve.
-const probes = await startProbes(node, { host, port: Number(env.PROBE_PORT || 4790), processMetrics: true });
+const probes = await startProbes(node, {
+  host,
+  port: Number(env.PROBE_PORT || 4790),
+  processMetrics: true,
+  // If you add services, a release whose `ready` check never succeeds does not replace a healthy one.
+  waitForServices: true,
+});
 console.log(`Serving on port ${server.address().port}, with probes at ${probes.url}`);
 
 // A node stops by itself if NATS keeps refusing its login, for example. Exit, so that the container is restarted.

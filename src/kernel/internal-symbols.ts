@@ -14,6 +14,8 @@ export const REFUSAL = Symbol.for("rollcall.refusal");
 export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 /** A property of a node: the set of functions with which add-ons report their clients. */
 export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
+/** A method of a node: see `startingServicesOf`. */
+export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 /** A method of a node: see `api/went-away.ts`. */
 export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
@@ -107,6 +109,11 @@ export async function confirmWatch(watch: object): Promise<boolean> {
 /** Returns the message of the error with which a read has refused the watch. */
 export function refusalOf(watch: object): string | undefined {
   return (watch as { [REFUSAL]?: string })[REFUSAL];
+}
+
+/** Returns the services that have an instance on this node whose `ready` check has never succeeded. */
+export function startingServicesOf(node: object): readonly string[] {
+  return (node as { [STARTING_SERVICES]?: () => readonly string[] })[STARTING_SERVICES]?.() ?? [];
 }
 
 /** The objects that one user has caused to run. */

@@ -2,7 +2,7 @@ import { groupOf, hostMetaOf } from "../../api/inside.ts";
 import type { ClusterNode, Process, Scope } from "../../index.ts";
 import { messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { asInternal } from "../../kernel/internal-symbols.ts";
+import { asInternal, startingServicesOf } from "../../kernel/internal-symbols.ts";
 import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/time/clock.ts";
 import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/time/retry-delay.ts";
 
@@ -21,7 +21,7 @@ interface Health {
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
-/** A check waits this long for a store's first answer or the topics' connection, so that a healthy node is ready at once. */
+/** A check waits this long for a store's first answer, a `ready` check or the topics' connection, so that a healthy node is ready at once. */
 const STARTUP_WAIT = { polls: 25, everyMs: 20 } as const;
 /** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
 export const SERVICE_SCOPE = "rollcall.service";
@@ -32,6 +32,7 @@ export class Readiness {
   readonly #scope: Scope;
   readonly #clock: Clock;
   readonly #hasLeaseServers: boolean;
+  readonly #waitsForServices: boolean;
   readonly #self: Process;
   readonly #name: string;
   #isLeaving = false;
@@ -46,7 +47,9 @@ export class Readiness {
     isStrict: boolean,
     name: string,
     self: Process,
+    waitsForServices: boolean,
   ) {
+    this.#waitsForServices = waitsForServices;
     this.#name = name;
     this.#node = node;
     this.#scope = scope;
@@ -66,10 +69,19 @@ export class Readiness {
     isStrict: boolean,
     name: string,
     self: Process,
+    waitsForServices = false,
   ): Promise<Readiness> {
     try {
       const scope = await node.scope(SERVICE_SCOPE);
-      const readiness = new Readiness(node, scope, clock, isStrict, `${node.name} ${name}`, self);
+      const readiness = new Readiness(
+        node,
+        scope,
+        clock,
+        isStrict,
+        `${node.name} ${name}`,
+        self,
+        waitsForServices,
+      );
       // Measure the bus ahead of the first check, which reports any failure.
       await Promise.all([scope.names.register(readiness.#name, self), readiness.#flush().catch(() => {})]);
       return readiness;
@@ -116,7 +128,9 @@ export class Readiness {
       this.#checkTables(),
       this.#checkLeases(),
     ]);
-    checks.push(...(await Promise.all([this.#checkStores(), this.#checkTopics()])).flat());
+    checks.push(
+      ...(await Promise.all([this.#checkStores(), this.#checkTopics(), this.#checkServices()])).flat(),
+    );
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 
@@ -150,25 +164,35 @@ export class Readiness {
    * Fails only until the first answer of one of Rollcall's own stores. A later outage hits all nodes, and taking them all out of
    * service would not help.
    */
-  async #checkStores(): Promise<readonly Check[]> {
-    const result = await check("stores", "", async () => {
-      const awaitsStore = (type: string): boolean =>
-        this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
-      const types = Object.keys(this.#node.stats().objects.byType);
-      for (let poll = 0; poll < STARTUP_WAIT.polls && types.some(awaitsStore); poll += 1)
-        await pause(this.#clock, STARTUP_WAIT.everyMs);
-      const type = types.find(awaitsStore);
-      if (type !== undefined) throw new Error(`The store of type ${quote(type)} has not answered yet.`);
+  #checkStores(): Promise<readonly Check[]> {
+    const awaitsStore = (type: string): boolean =>
+      this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
+    return this.#poll("stores", () => {
+      const type = Object.keys(this.#node.stats().objects.byType).find(awaitsStore);
+      return type === undefined ? undefined : `The store of type ${quote(type)} has not answered yet.`;
     });
-    return result.ok ? [] : [result];
   }
 
-  async #checkTopics(): Promise<readonly Check[]> {
-    const result = await check("topics", "", async () => {
+  #checkTopics(): Promise<readonly Check[]> {
+    return this.#poll("topics", () => this.#node.stats().topicProblem ?? undefined);
+  }
+
+  /** As with stores, a failure after the first success does not count. */
+  #checkServices(): Promise<readonly Check[]> {
+    return this.#poll("services", () => {
+      const [service] = this.#waitsForServices ? startingServicesOf(this.#node) : [];
+      if (service === undefined) return undefined;
+      return `The \`ready\` check of service ${quote(service)} has not succeeded yet.`;
+    });
+  }
+
+  /** Returns a failed check if the problem outlasts `STARTUP_WAIT`, and otherwise none. */
+  async #poll(name: string, findProblem: () => string | undefined): Promise<readonly Check[]> {
+    const result = await check(name, "", async () => {
       for (let poll = 0; ; poll += 1) {
-        const { topicProblem } = this.#node.stats();
-        if (typeof topicProblem !== "string") return;
-        if (poll === STARTUP_WAIT.polls) throw new Error(topicProblem);
+        const problem = findProblem();
+        if (problem === undefined) return;
+        if (poll === STARTUP_WAIT.polls) throw new Error(problem);
         await pause(this.#clock, STARTUP_WAIT.everyMs);
       }
     });

@@ -18,7 +18,9 @@ export interface ProbeAddress {
 }
 
 /** Options of `startProbes`. All are optional. */
-export interface ProbeOptions extends ProbeAddress, Pick<ServiceOptions, "processMetrics" | "logger"> {}
+export interface ProbeOptions
+  extends ProbeAddress,
+    Pick<ServiceOptions, "processMetrics" | "waitForServices" | "logger"> {}
 
 /** Options of `startService`. All are optional. */
 export interface ServiceOptions {
@@ -39,6 +41,11 @@ export interface ServiceOptions {
    * Default: false.
    */
   readonly processMetrics?: boolean | undefined;
+  /**
+   * Whether `/readyz` fails until the `ready` check of each instance from `node.serve()` has succeeded once. Later failures of a check
+   * do not count. Default: false.
+   */
+  readonly waitForServices?: boolean | undefined;
   /** Also serves `/livez`, `/readyz` and `/metrics` on a port of their own, without tokens. Default: no such port. */
   readonly probes?: ProbeAddress | undefined;
   readonly limits?: { readonly [K in keyof ServiceLimits]?: number | undefined } | undefined;
@@ -53,6 +60,7 @@ export interface ServiceSettings {
   readonly hosts: readonly string[];
   readonly origins: readonly string[];
   readonly processMetrics: boolean;
+  readonly waitForServices: boolean;
   readonly probes: ListenAddress | undefined;
   readonly limits: ServiceLimits;
   /** True if `limits.totalInboxBytes` is the default, which applies only when memory is short. */
@@ -84,6 +92,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
   processMetrics: "true or false",
   probes: "an object, such as { port: 4790 }",
   limits: "an object with limits",
+  waitForServices: "true or false",
 };
 
 /** A URL would fail at the name lookup, whose error repeats it, login and all. */
@@ -102,6 +111,7 @@ const schema = strictObject({
     .array(z.string().refine((origin) => URL.canParse(origin) && new URL(origin).origin === origin))
     .default([]),
   processMetrics: z.boolean().default(false),
+  waitForServices: z.boolean().default(false),
   probes: strictObject({ host: host.optional(), port: port.default(DEFAULT_PROBE_PORT) }).optional(),
   limits: limits.default({}),
   logger: z.unknown().optional(),
@@ -111,6 +121,7 @@ const probeSchema = strictObject({
   host: host.default(DEFAULT_HOST),
   port: port.default(DEFAULT_PROBE_PORT),
   processMetrics: z.boolean().default(false),
+  waitForServices: z.boolean().default(false),
   logger: z.unknown().optional(),
 });
 
@@ -138,7 +149,7 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
 /** @throws InvalidArgumentError for the first invalid option */
 export function parseProbeOptions(
   options: ProbeOptions,
-): ListenAddress & { readonly processMetrics: boolean } {
+): ListenAddress & Pick<ServiceSettings, "processMetrics" | "waitForServices"> {
   const parsed = probeSchema.safeParse(options);
   if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], PROBE_RULES);
   return parsed.data;
@@ -146,7 +157,7 @@ export function parseProbeOptions(
 
 const PROBE_RULES: OptionRules = {
   owner: "startProbes()",
-  known: () => ["host", "port", "processMetrics", "logger"],
+  known: () => ["host", "port", "processMetrics", "logger", "waitForServices"],
   expected: ([option = ""]) => EXPECTED[option],
 };
 

@@ -109,7 +109,7 @@ export function checkNode(node: ClusterNode): void {
 
 export async function createParts(
   node: ClusterNode,
-  { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens }: ServiceSettings,
+  { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens, waitForServices }: ServiceSettings,
   logger: ServiceParts["logger"],
 ): Promise<ServiceParts> {
   const clock = systemClock();
@@ -119,7 +119,14 @@ export async function createParts(
   const isStrict = hasLeases(node);
   const internals = new Internals(node, await node.scope(SERVICE_SCOPE));
   const relay = new Relay({ node, clock, random, limits });
-  const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process);
+  const readiness = await Readiness.create(
+    node,
+    clock,
+    isStrict,
+    secretId(random),
+    relay.process,
+    waitForServices,
+  );
   void Promise.race([relay.draining, node.closed]).then(() => readiness.leave());
   const sessions = new Sessions({
     gauge: hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined,

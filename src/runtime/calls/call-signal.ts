@@ -27,6 +27,11 @@ export abstract class SignalledReply {
     return this.#controller.signal;
   }
 
+  /** True if `signal` has aborted or is about to. Does not create it. */
+  get isAborted(): boolean {
+    return this.#state !== "open" && this.#state !== "finished";
+  }
+
   abandon(cause: AbandonCause, isSuperseded = false): void {
     if (this.#state !== "open") return;
     this.#state = cause;

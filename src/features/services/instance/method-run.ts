@@ -19,7 +19,7 @@ export interface Method {
 }
 
 /** Who gets a method's result: the caller, the function that reads a stream, or nobody for a one-way message. */
-export type Receiver = ReplyTo | ((iterable: unknown) => Promise<void>) | undefined;
+export type Receiver = ReplyTo | ((iterable: unknown) => Promise<boolean>) | undefined;
 
 export interface RunOptions {
   readonly parts: NodeParts;
@@ -40,6 +40,8 @@ export class MethodRun implements WrappedMethod {
   readonly #measured: MethodMetrics;
   readonly #startMs: number;
   #span: Span | undefined;
+  /** True if an abort has cut the stream, or kept the method from beginning. That is no failure, even if `around` wraps the error. */
+  #isCut = false;
 
   constructor(
     options: RunOptions,
@@ -76,27 +78,49 @@ export class MethodRun implements WrappedMethod {
     return this.#succeed(result);
   }
 
-  invoke(context: ServiceContext): unknown {
-    return this.#method.run(context, ...this.#request.args);
+  get isStream(): boolean {
+    return typeof this.#receiver === "function";
+  }
+
+  rejectIfAbandoned(): Promise<never> | undefined {
+    const limits = this.#limits;
+    const isAborted = limits.isAborted ?? limits.signal.aborted;
+    if (!isAborted && this.#options.contexts.nowMs() < limits.expiresAtMs) return undefined;
+    this.#isCut = true;
+    const { signal } = limits;
+    if (signal.aborted) return Promise.reject(signal.reason);
+    // The deadline has passed, but its timer has not fired. Wait for it, so that the caller gets a timeout and not this error.
+    return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  }
+
+  invoke(run: Run): unknown {
+    run.begin();
+    return this.#method.run(run.context, ...this.#request.args);
   }
 
   /** The answer is encoded inside the run, so that one which cannot be sent counts as its failure. */
   consume(result: unknown): unknown {
     const { parts, type } = this.#options;
-    if (typeof this.#receiver !== "object") return this.#receiver?.(result);
+    if (typeof this.#receiver !== "object")
+      return this.#receiver?.(result).then(this.#onStreamEnded.bind(this));
     return encodeAnswer(result, parts.core.message, "answer", type.useToJSON);
   }
 
-  #begin({ context }: Run): unknown {
+  #onStreamEnded(isComplete: boolean): void {
+    this.#isCut = !isComplete;
+    if (this.#isCut) throw this.#limits.signal.reason;
+  }
+
+  #begin(run: Run): unknown {
     const { around, type } = this.#options;
     const { args, method } = this.#request;
     if (around !== undefined)
-      return new AroundRun(this, context).start(around, { service: type.name, method, args });
-    return typeof this.#receiver === "function" ? this.#readStream(context) : this.invoke(context);
+      return new AroundRun(this, run).start(around, { service: type.name, method, args });
+    return this.isStream ? this.#readStream(run) : this.invoke(run);
   }
 
-  async #readStream(context: ServiceContext): Promise<void> {
-    await this.consume(await this.invoke(context));
+  async #readStream(run: Run): Promise<void> {
+    await this.consume(await this.invoke(run));
   }
 
   #waitFor(running: Promise<unknown>, run: Run): Promise<unknown> {
@@ -118,7 +142,7 @@ export class MethodRun implements WrappedMethod {
 
   #succeed(result: unknown): unknown {
     try {
-      const isConsumed = this.#options.around !== undefined || typeof this.#receiver === "function";
+      const isConsumed = this.#options.around !== undefined || this.isStream;
       const answer = isConsumed ? result : this.consume(result);
       this.#end();
       return answer;
@@ -129,7 +153,7 @@ export class MethodRun implements WrappedMethod {
 
   #fail(error: unknown): never {
     const { contexts, metrics } = this.#options;
-    if (this.#limits.isSuperseded !== true) {
+    if (this.#limits.isSuperseded !== true && !this.#isCut) {
       const isFailure = definedIn(error) === undefined;
       if (isFailure) this.#measured.failures.incrementFor(error);
       if (isFailure && typeof this.#receiver === "object" && this.#receiver.isAbandoned(contexts.nowMs()))

@@ -1,7 +1,7 @@
 import { get } from "node:http";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type ProbeOptions, type ServiceOptions, startProbes, startService } from "../../../../src/http.ts";
-import { natsBus, startNode } from "../../../../src/index.ts";
+import { defineService, natsBus, startNode } from "../../../../src/index.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { ServiceProcess } from "../../../support/http/service-process.ts";
@@ -41,6 +41,34 @@ async function expectOnlyProbes(url: string): Promise<void> {
   expect((await fetch(`${url}/readyz`, { method: "POST" })).status).toBe(405);
   expect((await fetch(`${url}/readyz`, { method: "HEAD" })).status).toBe(200);
 }
+
+test.each([
+  ["startProbes", startProbes],
+  ["startService", startService],
+])("%s with waitForServices is ready once each instance has been ready", async (_, start) => {
+  await using node = await newNode();
+  const Stock = defineService("stock", { reads: { count: () => 5 } });
+  let works = false;
+  node.serve(Stock);
+  node.serve(Stock, { ready: () => works });
+  const broken = node.serve(Stock, { ready: () => Promise.reject(new Error("wrong password")) });
+  // A new server each time has no cached result, and has not seen earlier checks.
+  const probe = async (options: ProbeOptions = { waitForServices: true }) => {
+    await using server = await start(node, { port: 0, ...options });
+    const response = await fetch(`${server.url}/readyz`);
+    return `${response.status} ${await response.text()}`;
+  };
+  const oneIsUnready = () => eventually(() => node.stats().services["stock"]?.unready === 1);
+  expect(await probe({})).toMatch(/^200/);
+  works = true;
+  await oneIsUnready();
+  expect(await probe()).toMatch(/^503.*stock.*has not succeeded yet/s);
+  works = false;
+  await broken.close();
+  await oneIsUnready();
+  expect(await probe()).toMatch(/^200/);
+  await expect(probe({ waitForServices: "yes" as never })).rejects.toThrow("true or false");
+});
 
 describe("startProbes", () => {
   test("the health probe server serves health checks and metrics, but not the API", async () => {

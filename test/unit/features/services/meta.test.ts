@@ -88,3 +88,45 @@ test.each([1_024, 524_288])(
     }
   },
 );
+
+test.each([
+  ["a verified tenant", { tenant: "acme" }, { tenant: "acme" }, false],
+  ["no meta", undefined, undefined, false],
+  ["a class instance", { id: 1, tenant: new (class Tenant {})() }, { id: 1 }, true],
+  ["an oversized field", { id: 1, tenant: "x".repeat(9_000) }, { id: 1 }, true],
+])("nested calls never get the caller's claim if around assigns %s", async (_, assigned, sent, warns) => {
+  const cluster = new ServiceCluster("assigned");
+  await cluster.open("a", () => Echo);
+  const seen: unknown[] = [];
+  const pass = async ({ service }: ServiceContext) => {
+    const own = service(Echo, { meta: { own: true } });
+    seen.push(await Promise.all([service(Echo).meta(), collect(service(Echo).metas()), own.meta()]));
+    return [];
+  };
+  const Front = defineService("front", { calls: { pass }, reads: { read: pass }, streams: { list: pass } });
+  await cluster.add("front", Front, {
+    around(context, _, next) {
+      context.meta = assigned;
+      return pass(context).then(next);
+    },
+  });
+  const meta = { tenant: "claimed", isAdmin: true };
+  const front = cluster.caller.service(Front, { meta });
+  cluster.caller.send({ service: "front" }, { call: "pass", meta });
+  const local = cluster.server("front").node.service(Front);
+  await cluster.until(Promise.all([front.pass(), front.read(), collect(front.list()), local.pass()]));
+  await cluster.run(100);
+  expect(seen).toEqual(new Array(10).fill([sent, [sent], { ...sent, own: true }]));
+  expect(JSON.stringify(cluster.problems).includes("do not inherit")).toBe(warns);
+});
+
+test("context.service throws if the fields that around assigns are too large together", async () => {
+  const cluster = new ServiceCluster("large");
+  await cluster.open("a", () => Echo, {
+    around(context) {
+      context.meta = { first: "x".repeat(5_000), second: "x".repeat(5_000) };
+      context.service(Echo);
+    },
+  });
+  expect((await cluster.failure(cluster.caller.service(Echo).meta())).message).toContain("metadataBytes");
+});

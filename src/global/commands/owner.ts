@@ -29,7 +29,7 @@ import {
   TOMBSTONE_SERIAL,
 } from "../table/name-ops.ts";
 import type { Notice } from "../types.ts";
-import { type Task, type TaskQueue, targetOf } from "./task.ts";
+import { shareRefusal, type Task, type TaskQueue, targetOf } from "./task.ts";
 
 /** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
 type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void, definition?: string) => () => void;
@@ -98,6 +98,8 @@ export class Owner {
       done,
       sinceMs,
       started: false,
+      claimedAtMs: sinceMs,
+      takenBy: undefined,
       claim: undefined,
       cancel: undefined,
       older: undefined,
@@ -142,6 +144,7 @@ export class Owner {
   claimEnded(task: Task, end: ClaimResult): boolean {
     const { command } = task;
     if (end.kind === "refused") {
+      if (end.holder !== undefined && command.kind === "register") shareRefusal(task, end.holder);
       // The holder that caused the refusal is already gone, so try again.
       if (end.holder === undefined && command.kind === "register") this.#register(task, command);
       else this.#finish(task, { kind: "taken", holder: end.holder });
@@ -298,6 +301,8 @@ export class Owner {
       this.#finish(task, { kind: "registered", id: entry.id, position: this.#rewrite(entry, meta) }, true);
     } else if (entry !== undefined && !command.takeover) {
       this.#finish(task, { kind: "taken", holder: pidOf(entry) });
+    } else if (task.takenBy !== undefined) {
+      this.#finish(task, { kind: "taken", holder: task.takenBy });
     } else if (!this.#refuseIfFull(task, command.meta)) {
       this.#claim(task, command.name, command.pid, command.takeover, undefined);
     }
@@ -359,6 +364,7 @@ export class Owner {
       return;
     }
     const expected = expect === undefined ? undefined : { owner: expect.owner, id: expect.id };
+    task.claimedAtMs = this.#context.nowMs;
     task.claim = this.#claimer.begin(task, name, takeover, expected, this.#context.nowMs);
   }
 

@@ -11,6 +11,10 @@ export interface Task extends Linked<Task> {
   /** When the command arrived at this node. */
   readonly sinceMs: number;
   started: boolean;
+  /** When the task's latest claim began. */
+  claimedAtMs: number;
+  /** The holder that caused the refusal of an earlier task, if that refusal also answers this one. */
+  takenBy: Pid | undefined;
   /** The claim to withdraw if the task is cancelled. */
   claim: OpenClaim<Task> | undefined;
   cancel: (() => void) | undefined;
@@ -21,6 +25,17 @@ export interface TaskQueue {
   readonly tasks: LinkedList<Task>;
   /** True while a call further up the stack is draining this queue. */
   draining: boolean;
+}
+
+/**
+ * Applies a task's refusal to the plain registrations directly behind it, so that they need no round trip each. Those that arrived
+ * after the claim began must ask again, because their callers may know of a later release.
+ */
+export function shareRefusal(task: Task, holder: Pid): void {
+  for (let next = task.newer; next !== undefined && next.sinceMs < task.claimedAtMs; next = next.newer) {
+    if (next.command.kind !== "register" || next.command.takeover || next.command.pid === holder) return;
+    next.takenBy = holder;
+  }
 }
 
 /** Returns the process that a command names, if any. */

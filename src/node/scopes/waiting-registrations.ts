@@ -4,6 +4,7 @@ import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts
 import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { NameTakenError } from "../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import { fraction, type Random } from "../../kernel/random.ts";
 import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import type { NameReader } from "../../machine/types.ts";
@@ -17,6 +18,16 @@ import type { NodeCore } from "../core.ts";
 const CHECK_MS = 5_000;
 /** The delay after a refusal in favour of a holder that this node does not know, and whose release it may never see. */
 const QUICK_RETRY_MS = 50;
+/** A queue that gets the name competes at full speed for one turn, within these bounds. Shorter turns cost more pauses. */
+const MIN_TURN_MS = 250;
+const MAX_TURN_MS = 1_000;
+const TURN_ROUND_TRIPS = 30;
+/** After its turn, a queue yields for at most this long, because some peers never yield, such as those of 0.4.0. */
+const MAX_YIELD_MS = 2_000;
+/** A yielding queue pauses for one round trip, and a random part of this many, so that any of several such queues can win. */
+const PAUSE_SPREAD = 4;
+/** Added to the measured round trip, for the peer's own work and the resolution of timers. */
+const ROUND_TRIP_MARGIN_MS = 2;
 
 interface Waiter extends Linked<Waiter> {
   readonly name: string;
@@ -33,6 +44,7 @@ export class WaitingRegistrations {
   size = 0;
   readonly #core: NodeCore;
   readonly #reader: NameReader;
+  readonly #random: Random;
   readonly #streams: EventStreams<NameEvent>;
   /** By the waiting process's node and the name, so that a node that hangs delays only its own processes. */
   readonly #queues = new Map<string, RegistrationQueue>();
@@ -40,6 +52,7 @@ export class WaitingRegistrations {
   constructor(core: NodeCore, reader: NameReader, streams: EventStreams<NameEvent>) {
     this.#core = core;
     this.#reader = reader;
+    this.#random = core.random.fork("name-turns");
     this.#streams = streams;
   }
 
@@ -70,7 +83,11 @@ export class WaitingRegistrations {
         if (mustClaim || this.#mayGetName(waiter) || this.#core.processes.find(pid) === undefined) {
           try {
             // If a retry finds that the process holds the name, it was given the name, together with its metadata.
-            return await claim(left(), isRetry);
+            const registration = await claim(left(), isRetry);
+            if (queue.yieldingSinceMs !== undefined || queue.turnSinceMs === undefined)
+              queue.turnSinceMs = monotonicNow(clock);
+            queue.yieldingSinceMs = undefined;
+            return registration;
           } catch (error) {
             if (!(error instanceof NameTakenError)) throw error;
           }
@@ -80,6 +97,13 @@ export class WaitingRegistrations {
         // The holder that caused the refusal may have released the name before the refusal arrived.
         mustClaim = queue.releases !== releases && this.#mayGetName(waiter);
         if (!mustClaim) await this.#sleep(queue, waiter, meta, left());
+        // A release during the pause means that a peer has had the name, so pause again.
+        for (let seen = -1; seen !== queue.releases; ) {
+          seen = queue.releases;
+          const pauseMs = this.#pauseBeforeClaim(queue, waiter);
+          if (pauseMs > 0 && 2 * pauseMs < left().timeoutMs)
+            await this.#sleep(queue, waiter, meta, left(), pauseMs);
+        }
       }
     } finally {
       waits.budget.release(bytes);
@@ -92,13 +116,32 @@ export class WaitingRegistrations {
     return holder === undefined ? older === undefined : holder === pid;
   }
 
-  async #sleep(queue: RegistrationQueue, waiter: Waiter, meta: Value, wait: WaitOptions): Promise<void> {
+  /** Returns how long to leave a free name to other nodes. Without a pause, the node nearest to the arbiter would always win. */
+  #pauseBeforeClaim(queue: RegistrationQueue, { name, older }: Waiter): number {
+    const { clock, machine, roundTrips, self } = this.#core;
+    if (queue.turnSinceMs === undefined || older !== undefined || this.#reader.whereis(name) !== undefined)
+      return 0;
+    const nowMs = monotonicNow(clock);
+    const roundTripMs = roundTrips.longestMs + ROUND_TRIP_MARGIN_MS;
+    const turnMs = Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, TURN_ROUND_TRIPS * roundTripMs));
+    if (nowMs - queue.turnSinceMs < turnMs || machine.nodes().every(({ id }) => id === self)) return 0;
+    queue.yieldingSinceMs ??= nowMs;
+    if (nowMs - queue.yieldingSinceMs > MAX_YIELD_MS) return 0;
+    return roundTripMs * (1 + PAUSE_SPREAD * fraction(this.#random));
+  }
+
+  async #sleep(
+    queue: RegistrationQueue,
+    waiter: Waiter,
+    meta: Value,
+    wait: WaitOptions,
+    delayMs = this.#mayGetName(waiter) ? QUICK_RETRY_MS : CHECK_MS,
+  ): Promise<void> {
     const { clock, processes, waits } = this.#core;
     if (!queue.isWatching) {
       this.#streams.add(waiter.name, () => queue);
       queue.isWatching = true;
     }
-    const delayMs = this.#mayGetName(waiter) ? QUICK_RETRY_MS : CHECK_MS;
     const sleep = new NameFreeWait(waits, { ...wait, timeoutMs: Math.min(wait.timeoutMs, delayMs) });
     if (waiter.sleep === undefined) this.size += 1;
     waiter.sleep = sleep.chargeBytes(memoryOfRequest(waiter.name, meta));
@@ -131,6 +174,9 @@ class RegistrationQueue implements Watcher<NameEvent> {
   /** False until a waiter sleeps, so that registering a free name needs no events. */
   isWatching = false;
   releases = 0;
+  /** When a waiter first got the name, or first got it again after yielding. */
+  turnSinceMs: number | undefined;
+  yieldingSinceMs: number | undefined;
 
   push(event: NameEvent): void {
     if (event.kind === "registered")

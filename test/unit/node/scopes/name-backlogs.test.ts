@@ -49,6 +49,24 @@ describe("many waiters for one name", () => {
       expect(await bytesPerTurn(60)).toBeLessThan(1.3 * few);
     }));
 
+  test("every node gets turns with a busy name", () =>
+    withHeldName(async (sim, a) => {
+      await a.names.unregister("n");
+      const holders: ClusterNode[] = [];
+      async function takeTurns(node: ClusterNode) {
+        while (holders.length < 100) {
+          const process = node.spawn();
+          await node.names.register("n", process, WAIT);
+          holders.push(node);
+          await sim.sleep(200);
+          process.exit();
+        }
+      }
+      await Promise.all(sim.nodes.flatMap((node) => times(3, () => takeTurns(node))));
+      for (const node of sim.nodes)
+        expect(holders.filter((holder) => holder === node).length).toBeGreaterThan(10);
+    }));
+
   test("waiters add no traffic while the name stays held", () =>
     withHeldName(async (sim, _, b) => {
       async function bytesInTenSeconds() {
@@ -81,6 +99,28 @@ describe("many waiters for one name", () => {
       first.exit();
       expect(await ended).toBe("NO_SUCH_PROCESS");
       expect(await Promise.race([next, sim.sleep(200)])).toBe("OK");
+    }));
+});
+
+describe("many registrations of a taken name", () => {
+  test("all are refused without a round trip each", () =>
+    withHeldName(async (_, __, b) => {
+      const codes = times(300, () => codeOf(b.names.register("n", b.spawn(), { timeoutMs: 200 })));
+      expect(new Set(await Promise.all(codes))).toEqual(new Set(["NAME_TAKEN"]));
+    }));
+
+  test("a takeover among them succeeds, and later ones see the new holder", () =>
+    withHeldName(async (_, __, b) => {
+      const successor = b.spawn();
+      const results = await Promise.allSettled([
+        ...times(3, () => b.names.register("n", b.spawn())),
+        b.names.reregister("n", successor),
+        b.names.register("n", b.spawn()),
+      ]);
+      expect(results.slice(3)).toMatchObject([
+        { status: "fulfilled" },
+        { reason: { holder: successor.pid } },
+      ]);
     }));
 });
 

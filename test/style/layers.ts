@@ -76,6 +76,8 @@ export const MAX_INSIDE_NAMES = 30;
 export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: readonly string[] }[] = [
   { from: "src/", to: ["src/index.ts", INSIDE, "src/kernel/", "src/addons/web/"] },
   { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts", "src/api/lease-variables.ts"] },
+  // The bridge reads the status events of both NATS client packages, as the bus does.
+  { from: "src/addons/nats/", to: ["src/clients/nats/client.ts"] },
   // `rollcall doctor` checks servers with the same drivers and clients that nodes use.
   { from: "src/cli/doctor/", to: ["src/drivers/", "src/clients/"] },
   // Environment variables are validated before a driver is loaded, because the driver's package may be missing.

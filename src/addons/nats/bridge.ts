@@ -8,6 +8,7 @@ import { systemClock } from "../web/system-clock.ts";
 import { expose } from "./expose.ts";
 import { feed } from "./feed.ts";
 import { natsHandle } from "./handle.ts";
+import { ServerRoundTrips } from "./round-trips.ts";
 import type { BridgeParts } from "./subscriber.ts";
 import type { Bridge, BridgeOptions, NatsHandle } from "./types.ts";
 
@@ -35,11 +36,13 @@ export function createBridge(node: ClusterNode, options: BridgeOptions): Bridge 
   if (LEVELS.some((level) => typeof Object(logger)[level] !== "function"))
     throw new InvalidArgumentError("logger", logger, `an object with the methods ${LEVELS.join(", ")}`);
   checkKeys(limits, LIMITS, "the limits of createBridge()", "limits.");
+  const clock = systemClock();
   const parts: BridgeParts = {
     node,
     connection,
     connectionClosed: closedSignalOf(connection),
-    clock: systemClock(),
+    roundTrips: new ServerRoundTrips(connection, clock),
+    clock,
     logger: safeLogger(logger),
     limits: {
       pendingMessages: checkWholeNumber("limits.pendingMessages", limits.pendingMessages ?? PENDING_MESSAGES),

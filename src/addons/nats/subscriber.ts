@@ -1,5 +1,6 @@
 import type { Msg, NatsConnection, Subscription } from "nats";
 import { tracerOf } from "../../api/inside.ts";
+import { followStatuses } from "../../clients/nats/client.ts";
 import type { ClusterNode, Process } from "../../index.ts";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
 import {
@@ -14,7 +15,9 @@ import type { TracingLogger } from "../../kernel/logging/logger.ts";
 import { type Clock, countdown, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import type { Backlog } from "./backlog.ts";
+import type { Fence } from "./fence.ts";
 import { NOT_STARTED, traceContextOf } from "./messages.ts";
+import type { ServerRoundTrips } from "./round-trips.ts";
 import type { BridgeLimits, Intake } from "./types.ts";
 
 /** How long `expose` and `feed` wait for a subscription. It covers a reconnect, or the detection of a dead reader. */
@@ -29,6 +32,7 @@ export interface BridgeParts {
   readonly node: ClusterNode;
   readonly connection: NatsConnection;
   readonly connectionClosed: AbortSignal;
+  readonly roundTrips: ServerRoundTrips;
   readonly clock: Clock;
   readonly logger: TracingLogger;
   readonly limits: Readonly<Record<keyof BridgeLimits, number>>;
@@ -58,6 +62,7 @@ export class Subscriber {
   readonly #options: SubscriberOptions;
   readonly #subscriptions: Subscription[] = [];
   readonly #stopWatching: (() => void) | undefined;
+  #fence: Fence | undefined;
   #received = 0;
   #pendingMessages = 0;
   #pendingBytes = 0;
@@ -76,9 +81,10 @@ export class Subscriber {
       onNotice: ({ kind }) => kind === "draining" && this.close(),
     });
     this.process.signal.addEventListener("abort", () => {
-      if (options.backlog?.length)
+      const discarded = (options.backlog?.length ?? 0) + (this.#fence?.discard() ?? 0);
+      if (discarded > 0)
         this.log.warn(
-          { feed: options.name, discarded: options.backlog.length },
+          { feed: options.name, discarded },
           "A feed has discarded queued messages, because its node stopped. To deliver them, await the feed's close() before the node stops.",
         );
       options.backlog?.clear();
@@ -95,7 +101,7 @@ export class Subscriber {
   }
 
   get isListening(): boolean {
-    return this.#subscriptions.length > 0 && this.#parts.connection.info !== undefined;
+    return this.#subscriptions.length > 0 && this.#parts.roundTrips.isConnected;
   }
 
   /** Waits until `isReady`. A failure leaves no subscription behind. */
@@ -109,23 +115,33 @@ export class Subscriber {
   }
 
   /** Resolves when the server has the subscriptions, or this subscriber has closed. */
-  async subscribe(routes: readonly Route[]): Promise<void> {
-    const { connection, node } = this.#parts;
+  async subscribe(routes: readonly Route[], fence?: Fence): Promise<void> {
+    const { clock, connection, node } = this.#parts;
     const { backlog } = this.#options;
+    this.#fence = fence;
     const tracer = tracerOf(node);
+    const refuse = (words: string): void =>
+      this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${words}`));
     for (const { handle, subject, ...options } of routes) {
       const callback = (error: Error | null, message: Msg): void => {
         this.#received += 1;
         const trace = tracer?.at(traceContextOf(message));
         const run = (): void => void handle(message);
         const deliver = (): void => void inEmptyContext(trace === undefined ? run : () => trace.enter(run));
-        if (error)
-          this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${error.message}`));
-        else if (backlog === undefined) deliver();
-        else if (!this.process.signal.aborted) backlog.add(deliver, message.data.length);
+        const enqueue = (): void => {
+          if (backlog === undefined) deliver();
+          else if (!this.process.signal.aborted) backlog.add(deliver, message.data.length);
+        };
+        if (error) refuse(error.message);
+        else if (fence === undefined || this.process.signal.aborted) enqueue();
+        else fence.add(enqueue, message.data.length);
       };
       this.#subscriptions.push(connection.subscribe(subject, { ...options, callback }));
     }
+    // This error names no subject, so the client passes it to no subscription.
+    const stopFollowing = followStatuses(connection, (event) => {
+      if (event.kind === "refused" && /maximum subscriptions/i.test(event.words)) refuse(event.words);
+    });
     // A flush fails at each attempt to reconnect. The client renews the subscriptions itself.
     let isConfirmed = false;
     const confirm = (): void => {
@@ -133,6 +149,18 @@ export class Subscriber {
     };
     while (!isConfirmed && this.isOpen && !connection.isClosed())
       await untilAborted(this.process.signal, connection.flush().then(confirm));
+    // The client's status events lag behind the flush by some microtasks.
+    await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+    stopFollowing();
+  }
+
+  /** A refusal of this subscription does not close the subscriber. */
+  async subscribeIfAllowed({ handle, subject }: Route): Promise<void> {
+    if (!this.isOpen) return;
+    const { connection } = this.#parts;
+    const callback = (error: Error | null, message: Msg): void => void (error ?? handle(message));
+    this.#subscriptions.push(connection.subscribe(subject, { callback }));
+    await untilAborted(this.process.signal, connection.flush());
   }
 
   /** Messages that the server has already sent are still handled. */

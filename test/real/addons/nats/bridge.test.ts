@@ -27,6 +27,7 @@ accounts {
   NODES { users: [{ user: node, password: x }] }
   APPS { users: [
     { user: app, password: x }
+    { user: inboxless, password: x, permissions: { subscribe: ["orders"], publish: { deny: [">"] } } }
     { user: limited, password: x, permissions: { subscribe: { deny: ["shop.echo"] }, publish: { deny: ["tax.>"] } } }
   ] }
 }`;
@@ -403,6 +404,58 @@ describe.each([
     await intake.close();
     client.publish("orders", "1");
     await eventually(() => got.includes(1));
+  });
+
+  test("past max_subscriptions, expose and feed reject (guarantee B13)", async () => {
+    await using small = await NatsServer.start({ config: "max_subscriptions: 12" });
+    const { bridge, connection } = await start({ port: small.port });
+    const refused = { code: "UNAUTHORIZED", message: expect.stringMatching(/maximum subscriptions/i) };
+    await expect(bridge.expose(Shop, { methods })).rejects.toMatchObject(refused);
+    await bridge.expose(Shop, { methods: ["echo", "buy", "hold"] });
+    await expect(bridge.feed("orders", "orders", hold)).rejects.toMatchObject(refused);
+    await connection.close();
+  });
+
+  test.each([
+    ["bridge", "app"],
+    ["bus", "app"],
+    ["machine", "app"],
+    ["machine", "inboxless"],
+  ])(
+    "a feed is whole and repeats nothing if its reader's %s stalls, as %s (guarantee B10)",
+    async (part, user) => {
+      await using proxy = await TcpProxy.start(server.port);
+      const failureDetection = { discoveryMs: 30, heartbeatMs: 100, suspectAfterMs: 500, deadAfterMs: 1_000 };
+      const bus = natsBus({ servers: `127.0.0.1:${part === "bridge" ? server.port : proxy.port}` });
+      const port = part === "bus" ? server.port : proxy.port;
+      const reader = await start({ user, port, node: { name: "a", bus, failureDetection } });
+      const standby = await start({ user, node: { name: "b", failureDetection } });
+      const got: number[] = [];
+      const collect = (index: unknown) => index !== undefined && got.push(Number(index));
+      const intake = await reader.bridge.feed("orders", "orders", collect);
+      await standby.bridge.feed("orders", "orders", (index) => collect(index) || void hold());
+      proxy.stall();
+      await eventually(() => {
+        client.publish("orders");
+        return held.length > 0;
+      });
+      for (const index of range(100)) client.publish("orders", String(index));
+      await eventually(() => got.length >= 100);
+      proxy.heal();
+      await reader.connection.flush();
+      await intake.close();
+      expect(got.toSorted((left, right) => left - right)).toEqual(range(100));
+    },
+  );
+
+  test("a reader that was blocked but not replaced loses nothing (guarantee B9)", async () => {
+    const { bridge, connection } = await start({ limits: { pendingMessages: 10 } });
+    const got: unknown[] = [];
+    const intake = await bridge.feed("orders", "orders", (index) => got.push(index));
+    for (const index of range(100)) connection.publish("orders", String(index));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_100);
+    await intake.close();
+    expect(got).toEqual(range(100));
   });
 
   test("a feed resumes without duplicates after all nodes were disconnected (guarantee B13)", async () => {

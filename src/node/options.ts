@@ -26,6 +26,8 @@ import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { isAbortSignal } from "../runtime/waiting/wait-options.ts";
 
+export const DEFAULT_SINGLETON_KEYS = 10_000;
+
 /** The reason why a valid message could not be sent. */
 export type Refusal = LimitExceededError | BusClosedError;
 
@@ -140,6 +142,7 @@ const limits = strictObject({
   scopes: intRange(1, MAX_SCOPES, "scopes").default(MAX_SCOPES),
   monitors: intRange(1, 100_000_000, "monitors").default(1_000_000),
   watches: intRange(1, 10_000_000, "watches").default(10_000),
+  singletonKeys: intRange(1, 1_000_000, "keys").default(DEFAULT_SINGLETON_KEYS),
   objectWatches: intRange(1, 10_000_000, "watches").default(50_000),
   subscriptions: intRange(1, 100_000_000, "subscriptions").default(1_000_000),
 });
@@ -341,6 +344,8 @@ export interface Limits {
    * By default there is no limit, except that a `start` is abandoned 30 s after its node began to leave.
    */
   readonly singletonMs: number;
+  /** The maximum number of keys in one family of `node.singletons`. */
+  readonly singletonKeys?: number;
   /** The maximum number of pending calls of one node. */
   readonly pendingCalls: number;
   /** The maximum number of pending requests of one node: registrations, `waitFor`, `settled` and all other waits except calls. */

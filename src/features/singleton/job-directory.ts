@@ -66,7 +66,28 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   watch(name: string, onChange: () => void): () => void {
-    return watchKey(this.#streams, groupOf(name), onChange);
+    return this.watchGroup(groupOf(name), onChange);
+  }
+
+  watchGroup(group: string, onChange: () => void): () => void {
+    return watchKey(this.#streams, group, onChange);
+  }
+
+  /** Returns the keys of all singletons that are named `<family>:<key>`. */
+  keysOf(family: string): string[] {
+    const prefix = `${family}:`;
+    return [...this.#groups.keys()].flatMap((name) =>
+      name.startsWith(prefix) ? name.slice(prefix.length) : [],
+    );
+  }
+
+  watchFamily(family: string, onChange: (key: string) => void): () => void {
+    const prefix = `${GROUP_PREFIX}${family}:`;
+    const push = (event: GroupEvent): void => {
+      if ("group" in event) onChange(event.group.slice(prefix.length));
+    };
+    const watcher = this.#streams.add(undefined, () => ({ push, end() {} }), prefix);
+    return () => this.#streams.remove(watcher, undefined);
   }
 
   watchHolder(name: string, onChange: () => void): () => void {

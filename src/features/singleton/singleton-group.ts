@@ -1,10 +1,12 @@
 import { createHash } from "node:crypto";
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
+import { BusClosedError, InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { isText } from "../../kernel/validation/text.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
+import type { Process } from "../../runtime/types.ts";
 
 /** The status that each candidate publishes as its metadata in the singleton's group. */
 export interface CandidateStatus {
@@ -25,6 +27,11 @@ export interface CandidateStatus {
   readonly stops?: boolean;
   /** False if the candidate would not take the name now, because it leaves or backs off. */
   readonly available?: boolean;
+  /** How often the job has failed in a row. */
+  readonly failures?: number;
+  /** For a job of `node.singletons`: the family's name, and its host process on the candidate's node. */
+  readonly family?: string;
+  readonly host?: Pid;
 }
 
 /** Tells candidates from other members of their group, which any process or HTTP session may have joined. */
@@ -67,5 +74,31 @@ export function checkSameStrictness(node: ClusterNode, name: string, strict: boo
       `${theirs}, as on ${other.node}`,
       `Node ${other.node} runs the singleton ${quote(name)} with strict: ${theirs}. All nodes must do the same.`,
     );
+  }
+}
+
+/** @throws LimitExceededError, after it has ended the process */
+export function joinOrExit(node: ClusterNode, group: string, member: Process, meta: object): void {
+  try {
+    node.groups.join(group, member, { meta });
+  } catch (error) {
+    member.exit();
+    throw error;
+  }
+}
+
+/** Updates a member's metadata. It never throws, because abort listeners and timers call it. */
+export function publishStatus(
+  { log, node }: { readonly log: LogLimiter; readonly node: ClusterNode },
+  group: string,
+  member: Process,
+  status: object,
+): void {
+  if (member.signal.aborted) return;
+  try {
+    node.groups.update(group, member, () => status);
+  } catch (error) {
+    if (!(error instanceof BusClosedError))
+      log.warn({ group, error }, "Cannot tell other nodes the status of a singleton.");
   }
 }

@@ -11,7 +11,7 @@ import type { Delivery } from "../../runtime/processes/delivery.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { Handler, HandlerContext, Process } from "../../runtime/types.ts";
 import { deferred } from "../../runtime/waiting/waits.ts";
-import type { Role, Running, Started } from "./types.ts";
+import type { Running, SingletonRole, Started } from "./types.ts";
 
 const BAD_RESULT =
   "The start of a singleton returned something that cannot stop it. Return a function, { stop, handle }, or nothing and listen to signal.";
@@ -39,6 +39,8 @@ export class SingletonRun<T> {
   #onHandled: (() => void) | undefined;
   /** The callback that a message to the singleton is currently waiting for. */
   #waitsFor: "start" | "handle" | "stop" = "start";
+  /** Set if the job has called `fail`. */
+  failure: { readonly error: unknown } | undefined;
   /** Resolves when the handler has finished with the current message. */
   idle: Promise<unknown> = Promise.resolve();
 
@@ -61,13 +63,19 @@ export class SingletonRun<T> {
     return this.#isCleanup;
   }
 
-  async start(start: (role: Role<T>) => Started<T>, role: Role<T>): Promise<void> {
+  async start(start: (role: SingletonRole<T>) => Started<T>, role: SingletonRole<T>): Promise<void> {
     const result: unknown = await this.#run("start", () => start(role));
     this.#isCleanup = typeof result === "function";
     this.#running = this.#isCleanup ? { stop: result as () => T } : this.#validateResult(result);
     this.#waitsFor = "handle";
     this.#started.resolve();
   }
+
+  readonly fail = (error: unknown = new Error("The job called fail().")): void => {
+    if (this.#stopSignal.aborted) return;
+    this.failure = { error };
+    this.#end();
+  };
 
   async stop(): Promise<T | undefined> {
     this.#waitsFor = "stop";

@@ -13,18 +13,18 @@ import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { RouteReceiver } from "../../node/routes/route-receiver.ts";
+import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
+import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "./backoff.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
-import { type CandidateStatus, groupOf, isAvailable } from "./singleton-group.ts";
+import { type CandidateStatus, groupOf, isAvailable, joinOrExit, publishStatus } from "./singleton-group.ts";
 import { acquireName, type HeldName, strictHolderOf } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
-import type { Role, Singleton, Started } from "./types.ts";
+import type { Singleton, SingletonRole, Started } from "./types.ts";
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
-/** The initial and maximum backoff of a node whose `start` threw, in milliseconds. */
-const BACKOFF_MS = { first: 1_000, last: 60_000 } as const;
 /** How long a message handler may keep running after the singleton has to stop. */
 const HANDLER_GRACE_MS = 10_000;
 /** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
@@ -36,6 +36,7 @@ const RETURN_WAIT = { minMs: 2_000, roundTrips: 2 } as const;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
+const RUN_FAILED_WARNING = "A singleton has called fail(), and will start again.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
 const OVER_LIMIT_HINT =
   " It must return within limits.singletonMs. Run the job itself in the background, until signal aborts.";
@@ -50,6 +51,7 @@ class StartTimeoutError extends TimeoutError {}
 export interface CandidateContext {
   readonly node: ClusterNode;
   readonly core: NodeCore;
+  readonly deadlines: Deadlines;
   readonly log: LogLimiter;
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
@@ -68,7 +70,7 @@ export class Candidate<T> implements Singleton {
   readonly #node: ClusterNode;
   readonly #core: NodeCore;
   readonly #name: string;
-  readonly #start: (role: Role<T>) => Started<T>;
+  readonly #start: (role: SingletonRole<T>) => Started<T>;
   readonly #strict: boolean;
   readonly #context: CandidateContext;
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
@@ -79,13 +81,16 @@ export class Candidate<T> implements Singleton {
   readonly #handover: JobHandover;
   /** Set from the end of `start` to the end of `stop`. */
   #running: HeldName | undefined;
+  #failures: number;
+  #leavesInTurn: Promise<void> | undefined;
   #messagesReturned: Promise<void> | undefined;
 
   constructor(
     context: CandidateContext,
     name: string,
-    start: (role: Role<T>) => Started<T>,
+    start: (role: SingletonRole<T>) => Started<T>,
     strict: boolean,
+    ofFamily?: Required<Pick<CandidateStatus, "family" | "host" | "failures">>,
   ) {
     const { core, node } = context;
     this.#node = node;
@@ -94,19 +99,22 @@ export class Candidate<T> implements Singleton {
     this.#start = start;
     this.#strict = strict;
     this.#context = context;
-    this.#status = { strict, runs: false, hands: false, failed: undefined };
+    this.#status = { strict, runs: false, hands: false, failed: undefined, ...ofFamily };
+    this.#failures = ofFamily?.failures ?? 0;
     this.#handover = new JobHandover(node, core, name, {
       strict,
       others: () => this.#others(),
       updateStatus: (change) => this.#updateStatus(change),
     });
     const give = (): unknown => this.#handover.give();
-    const onNotice = ({ kind }: Notice): unknown => kind === "draining" && this.#drain();
+    // A family finds a successor first, and then has the candidate leave.
+    const onNotice = ({ kind }: Notice): unknown =>
+      kind === "draining" && ofFamily === undefined && this.leaveInTurn();
     this.#member = spawnProcess(core, {
       ...checkSpawnOptions(give, asInternal({ onNotice }), core.limits.mailbox),
       describe: "internal",
     });
-    node.groups.join(groupOf(name), this.#member, { meta: this.#status });
+    joinOrExit(node, groupOf(name), this.#member, this.#status);
     core.processes.find(this.#member.pid)?.onEnd(() => this.#leaving.abort());
     this.#loopDone = this.#runLoop();
   }
@@ -123,6 +131,10 @@ export class Candidate<T> implements Singleton {
     return this.#leaving.signal;
   }
 
+  get left(): Promise<void> {
+    return this.#loopDone;
+  }
+
   get holder(): Pid | undefined {
     return this.#strict ? strictHolderOf(this.#node, this.#name) : this.#node.names.whereis(this.#name)?.pid;
   }
@@ -136,12 +148,21 @@ export class Candidate<T> implements Singleton {
     return this.#loopDone;
   }
 
+  /** Like `leave`, for one of many jobs that leave together. */
+  leaveInTurn(): Promise<void> {
+    this.#leavesInTurn ??= Promise.race([this.#drain(), this.#loopDone]);
+    return this.#leavesInTurn;
+  }
+
   /** Leaves once this node's service methods no longer need the job. A successor may turn out to be draining too. */
   async #drain(): Promise<void> {
     const { clock, drainDeadline } = this.#core;
     const movesAtMs = monotonicNow(clock) + METHOD_WAIT.withSuccessorMs;
     const mayStay = (): boolean =>
-      this.runsHere && !this.#leaving.signal.aborted && !drainDeadline.hasPassed("calls");
+      drainDeadline.isSet &&
+      this.runsHere &&
+      !this.#leaving.signal.aborted &&
+      !drainDeadline.hasPassed("calls");
     while (
       mayStay() &&
       this.#context.runsServiceMethod() &&
@@ -154,35 +175,34 @@ export class Candidate<T> implements Singleton {
 
   /** The candidate's main loop, which runs until this node leaves. Never rejects. */
   async #runLoop(): Promise<void> {
-    const { clock, counts, logger } = this.#core;
+    const { clock, counts } = this.#core;
     const { signal } = this.#leaving;
+    const isOfFamily = this.#status.family !== undefined;
     counts.singletons += 1;
-    await pause(clock, this.#rank() * RANK_DELAY_MS, signal);
-    for (let failures = 0; !signal.aborted; ) {
+    await pause(clock, isOfFamily ? 0 : this.#rank() * RANK_DELAY_MS, signal);
+    while (!signal.aborted) {
+      let role: SingletonRun<T> | undefined;
       try {
-        await this.#acquireAndRun();
-        failures = 0;
+        const stopping = new AbortController();
+        role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, () =>
+          abortInEmptyContext(stopping),
+        );
+        await this.#acquireAndRun(role, stopping);
+        this.#failures = 0;
       } catch (error) {
+        // A draining node gets no names. It stays listed until it is replaced, so that the holder and the senders keep waiting.
+        if (isOfFamily && error instanceof BusClosedError && this.#core.drainDeadline.isSet)
+          await untilAborted(signal);
         // These errors are how a wait for the name ends when this node leaves.
         if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) break;
-        logger.warn({ singleton: this.#name, error }, FAILED_WARNING);
-        this.#updateStatus({
-          failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),
-          // Messages wait for the first retry.
-          available: failures === 0 && !signal.aborted,
-        });
-        await pause(clock, exponentialBackoff(BACKOFF_MS, failures), signal);
-        failures += 1;
-        // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
-        const hasNotTried = (meta?: CandidateStatus): boolean =>
-          meta?.failed === undefined && meta?.runs !== true && meta?.hands !== true;
-        while (
-          error instanceof StartTimeoutError &&
-          !signal.aborted &&
-          this.#others().some(({ meta }) => hasNotTried(meta))
-        )
-          await pause(clock, BACKOFF_MS.first, signal);
-        if (!signal.aborted) this.#updateStatus({ available: true });
+        const failure = role?.failure ?? { error };
+        // All jobs of a family may fail at once.
+        const log = isOfFamily ? this.#context.log : this.#core.logger;
+        log.warn(
+          { singleton: this.#name, ...failure },
+          role?.failure === undefined ? FAILED_WARNING : RUN_FAILED_WARNING,
+        );
+        await this.#backOff(failure.error);
       }
     }
     // After a failed `start`, this candidate still has the state that it received.
@@ -192,14 +212,36 @@ export class Candidate<T> implements Singleton {
     this.#member.exit();
   }
 
+  async #backOff(error: unknown): Promise<void> {
+    const { clock } = this.#core;
+    const { signal } = this.#leaving;
+    this.#failures += 1;
+    this.#updateStatus({
+      failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),
+      failures: this.#failures,
+      // Messages wait for the first retry, and in a family also for the first one on another node.
+      available:
+        this.#failures <= (this.#status.family === undefined ? 1 : LOCAL_ATTEMPTS) && !signal.aborted,
+    });
+    await pause(clock, exponentialBackoff(BACKOFF_MS, this.#failures - 1), signal);
+    // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
+    const hasNotTried = ({ failed, hands, runs }: CandidateStatus): boolean =>
+      failed === undefined && !runs && !hands;
+    while (
+      error instanceof StartTimeoutError &&
+      !signal.aborted &&
+      this.#others().some(({ meta }) => hasNotTried(meta))
+    )
+      await pause(clock, BACKOFF_MS.first, signal);
+    if (!signal.aborted) this.#updateStatus({ available: true });
+  }
+
   /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
-  async #acquireAndRun(): Promise<void> {
+  async #acquireAndRun(role: SingletonRun<T>, stopping: AbortController): Promise<void> {
     // Another node has the job now, so any handover state that this node still has is stale. Discard it.
     if (this.#strict ? this.#others().some(({ meta }) => meta.runs) : this.holder !== undefined)
       this.#handover.pop();
-    const stopping = new AbortController();
     const end = (): void => abortInEmptyContext(stopping);
-    const role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, end);
     const { process } = role;
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd(end);
@@ -224,6 +266,7 @@ export class Candidate<T> implements Singleton {
       hold.lost.addEventListener("abort", end, { once: true });
       this.#leaving.signal.addEventListener("abort", leave, { once: true });
       await this.#runAndRelease(hold, stopping, role);
+      if (role.failure !== undefined) throw role.failure.error;
       await this.#handover.awaitSuccessor();
     } finally {
       this.#leaving.signal.removeEventListener("abort", leave);
@@ -271,10 +314,13 @@ export class Candidate<T> implements Singleton {
     const details = { singleton: this.#name, pid: role.process.pid };
     log.info(details, "A singleton has started on this node.");
     try {
+      const beganAtMs = monotonicNow(this.#core.clock);
       await untilAborted(stopping.signal);
+      if (monotonicNow(this.#core.clock) - beganAtMs >= STABLE_RUN_MS) this.#failures = 0;
       directory.stopping += 1;
       if (this.#leaving.signal.aborted) log.info(details, "A singleton is leaving this node.");
-      else log.warn(details, "A singleton has lost its name, and stops on this node.");
+      else if (role.failure === undefined)
+        log.warn(details, "A singleton has lost its name, and stops on this node.");
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
       await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, role.idle);
       // Do not hand over after losing the name: the next holder may have started already.
@@ -303,12 +349,20 @@ export class Candidate<T> implements Singleton {
       await this.#core.runQueue.runOrWait(() => {
         if (!isHeld()) return;
         const handoverState = state?.mutableCopy() as T | undefined;
-        started = role.start(this.#start, { handed: handoverState, token: lease?.token, signal, isHeld });
+        started = role.start(this.#start, {
+          handed: handoverState,
+          token: lease?.token,
+          signal,
+          isHeld,
+          fail: role.fail,
+        });
       });
       if (started === undefined) return false;
       // If `start` is slow on every node, the last node that tries is allowed to finish.
       const mayGiveUp = (): boolean =>
-        signal.aborted || this.#others().some(({ meta }) => meta?.failed === undefined);
+        signal.aborted ||
+        this.#status.family !== undefined ||
+        this.#others().some(({ meta }) => meta?.failed === undefined);
       await this.#awaitCallback("start", started, hold, mayGiveUp);
       hasStarted = true;
       return true;
@@ -371,17 +425,7 @@ export class Candidate<T> implements Singleton {
 
   #updateStatus(change: Partial<CandidateStatus>): void {
     this.#status = { ...this.#status, ...change };
-    if (this.#member.signal.aborted) return;
-    try {
-      this.#node.groups.update(groupOf(this.#name), this.#member, () => this.#status);
-    } catch (error) {
-      // Abort listeners call this, and must not throw.
-      if (!(error instanceof BusClosedError))
-        this.#context.log.warn(
-          { singleton: this.#name, error },
-          "Cannot tell other nodes the status of a singleton.",
-        );
-    }
+    publishStatus(this.#context, groupOf(this.#name), this.#member, this.#status);
   }
 
   #others() {

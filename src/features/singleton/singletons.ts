@@ -5,11 +5,14 @@ import { checkBoolean } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
+import { FamilyHost } from "./family/family-host.ts";
+import { familySettingsOf } from "./family/options.ts";
+import type { KeyedRole, SingletonFamily, SingletonsOptions } from "./family/types.ts";
 import { SingletonDirectory } from "./job-directory.ts";
 import { Candidate, type CandidateContext } from "./singleton.ts";
 import { checkSameStrictness } from "./singleton-group.ts";
 import { untilRunning } from "./singleton-ready.ts";
-import type { Role, Singleton, SingletonOptions, Started } from "./types.ts";
+import type { Singleton, SingletonOptions, SingletonRole, Started } from "./types.ts";
 
 const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
 /** A deploy may move thousands of jobs. Each kind of change is logged this many times a minute. */
@@ -22,14 +25,17 @@ export class Singletons {
   readonly #context: CandidateContext;
   /** The candidates that have not begun to leave, by name, each with its `start`. */
   readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
+  readonly #families = new Map<SingletonFamily, { readonly family: string; readonly start: object }>();
+  readonly #parts: NodeParts;
   #lastTurn = Promise.resolve();
 
   constructor(node: ClusterNode, parts: NodeParts, runsServiceMethod: () => boolean) {
-    const { core, messaging } = parts;
+    const { core, deadlines, messaging } = parts;
+    this.#parts = parts;
     const directory = new SingletonDirectory(parts);
     messaging.senders.useJobs(directory);
     this.#context = {
-      ...{ node, core, directory, runsServiceMethod },
+      ...{ node, core, deadlines, directory, runsServiceMethod },
       receiver: messaging.receiver,
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {
@@ -44,7 +50,11 @@ export class Singletons {
   }
 
   /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
-  open<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
+  open<T>(
+    name: string,
+    start: (role: SingletonRole<T>) => Started<T>,
+    options?: SingletonOptions,
+  ): Singleton {
     const { core, node } = this.#context;
     core.checkAcceptsWork();
     checkText(name, "name");
@@ -66,8 +76,32 @@ export class Singletons {
     return candidate;
   }
 
+  /** @throws InvalidArgumentError, LimitExceededError, NoLeasesError, BusClosedError */
+  openFamily<T>(
+    name: unknown,
+    start: (role: KeyedRole<T>) => Started<T>,
+    options: SingletonsOptions,
+  ): SingletonFamily {
+    this.#context.core.checkAcceptsWork();
+    const settings = familySettingsOf(name, options);
+    const { family, replace, strict } = settings;
+    checkFunction(start, "start", "a function that starts the job of one key");
+    if (strict) this.#parts.messaging.senders.requireLeases();
+    const host: SingletonFamily = new FamilyHost(this.#context, this.#parts, settings, start, () =>
+      this.#families.delete(host),
+    );
+    for (const [old, each] of this.#families)
+      if (replace && each.family === family && this.#families.delete(old)) void old.leave();
+    this.#families.set(host, { family, start });
+    return host;
+  }
+
+  /** @param name a singleton's name, or `<family>:*` */
   definitionsOf(name: string): readonly object[] {
-    return [...(this.#candidates.get(name)?.values() ?? [])];
+    const ofFamilies = [...this.#families.values()].flatMap(({ family, start }) =>
+      `${family}:*` === name ? start : [],
+    );
+    return [...(this.#candidates.get(name)?.values() ?? []), ...ofFamilies];
   }
 
   #candidatesOf(name: string): readonly AnyCandidate[] {

@@ -1,7 +1,7 @@
 import type { Pid } from "../../kernel/ids.ts";
 import type { HandlerContext, WaitingOptions } from "../../runtime/types.ts";
 
-/** The argument of a singleton's `start` function. */
+/** What a singleton's `start` function learns about its run. */
 export interface Role<T> {
   /** The value that the previous holder's `stop` returned, if that holder left gracefully. It is a private copy. */
   readonly handed: T | undefined;
@@ -16,11 +16,20 @@ export interface Role<T> {
   readonly isHeld: () => boolean;
 }
 
+/** The argument of a singleton's `start` function. */
+export interface SingletonRole<T> extends Role<T> {
+  /**
+   * Ends this run, for example because its connection has closed: `signal` aborts, `stop` runs, the error is logged, and the job starts
+   * again. That takes a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
+   */
+  readonly fail: (error?: unknown) => void;
+}
+
 /** The handlers that a singleton's `start` function can return. */
 export interface Running<T> {
   /** Handles messages to the singleton's name. */
   handle?(message: unknown, context: HandlerContext): unknown;
-  /** Called on a graceful leave, after `signal` aborts. Its result (at most `limits.messageBytes`) is the next holder's `handed`. */
+  /** Called on a graceful leave and after `fail`, after `signal` aborts. Its result (at most `limits.messageBytes`) is the next holder's `handed`. */
   readonly stop?: () => T | Promise<T>;
 }
 

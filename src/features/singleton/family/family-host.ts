@@ -1,0 +1,250 @@
+import type { Notice } from "../../../global/types.ts";
+import { InvalidArgumentError, LimitExceededError } from "../../../kernel/errors/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { printAs } from "../../../kernel/logging/custom-inspect.ts";
+import { ALWAYS_IDLE, monotonicNow, pause } from "../../../kernel/time/clock.ts";
+import type { NodeParts } from "../../../node/assemble-node.ts";
+import { spawnProcess } from "../../../node/core.ts";
+import type { LocalProcess } from "../../../runtime/processes/process.ts";
+import { Deadline } from "../../../runtime/scheduling/deadlines.ts";
+import type { WaitingOptions } from "../../../runtime/types.ts";
+import { checkMethodOptions, keysOf, toWaitOptions } from "../../../runtime/waiting/wait-options.ts";
+import { Candidate, type CandidateContext } from "../singleton.ts";
+import { joinOrExit, publishStatus } from "../singleton-group.ts";
+import type { Started } from "../types.ts";
+import { FAMILY_PREFIX, type HostRequest, type HostStatus, hostsOf } from "./family-group.ts";
+import type { FamilySettings } from "./options.ts";
+import { FamilyPlanner } from "./planner.ts";
+import { type RefreshAnswer, refreshFamily } from "./refresh.ts";
+import { SharedKeys } from "./shared-keys.ts";
+import type { KeyedRole, RefreshResult, SingletonFamily } from "./types.ts";
+
+const REFRESH_OPTIONS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
+/** How long a host waits for all nodes to see its changes. A node that hangs must not hold it up for longer. */
+const ANNOUNCE = { minMs: 500, roundTrips: 4 } as const;
+/** How often a host checks its lease servers, and whether it has missed a list. */
+const CHECK_MS = 1_000;
+const LEAVE_POLL_MS = 20;
+
+/** One node's part in a family of singletons. It is a candidate for the keys that the planner gives it, and may be the planner. */
+export class FamilyHost<T> implements SingletonFamily {
+  static {
+    printAs(FamilyHost, "SingletonFamily", (host) => ({
+      family: host.#settings.family,
+      jobs: host.localKeys.length,
+    }));
+  }
+
+  readonly #context: CandidateContext;
+  readonly #leases: NodeParts["leases"];
+  readonly #settings: FamilySettings;
+  readonly #start: (role: KeyedRole<T>) => Started<T>;
+  readonly #keys: SharedKeys;
+  readonly #process: LocalProcess;
+  readonly #candidates = new Map<string, Candidate<T>>();
+  readonly #nextReview: Deadline;
+  readonly #nextCheck: Deadline;
+  #status: HostStatus;
+  #planner: FamilyPlanner | undefined;
+  /** Hosts that start together must see each other before one of them plans. */
+  #hasMetOthers = false;
+  #lackedQuorum = false;
+  #left: Promise<void> | undefined;
+
+  /** @throws InvalidArgumentError, LimitExceededError */
+  constructor(
+    context: CandidateContext,
+    { leases, nodes }: NodeParts,
+    settings: FamilySettings,
+    start: (role: KeyedRole<T>) => Started<T>,
+    onEnd: () => void,
+  ) {
+    const { core, deadlines, directory, node } = context;
+    const { family, strict } = settings;
+    this.#context = context;
+    this.#leases = strict ? leases : undefined;
+    this.#settings = settings;
+    this.#start = start;
+    this.#keys = new SharedKeys(context, family, settings.keys, () =>
+      this.#publish({ list: this.#keys.version }),
+    );
+    const hosts = hostsOf(node, family);
+    const other = hosts.find(({ meta }) => meta.strict !== strict);
+    if (other !== undefined)
+      throw new InvalidArgumentError("strict", strict, `${!strict}, as on ${other.node}`);
+    this.#status = {
+      rank: (hosts.at(-1)?.meta.rank ?? 0) + 1,
+      strict,
+      list: 0,
+      leaves: false,
+      lacksQuorum: false,
+    };
+    this.#process = spawnProcess(core, {
+      handler: (request) => this.#handle(request as HostRequest),
+      onNotice: ({ kind }: Notice): unknown => kind === "draining" && this.leave(),
+      // Orders must not wait behind refreshes. `limits.inboundBytes` bounds them all.
+      ...{ concurrency: Number.MAX_SAFE_INTEGER, mailbox: Number.MAX_SAFE_INTEGER },
+      ...{ onError: "continue", isPrivate: true, describe: "internal" },
+    });
+    joinOrExit(node, FAMILY_PREFIX + family, this.#process, this.#status);
+    this.#nextReview = new Deadline(deadlines, () => this.#review());
+    this.#nextCheck = new Deadline(deadlines, () => this.#check(), ALWAYS_IDLE);
+    this.#nextCheck.set(CHECK_MS);
+    const reviewSoon = (): void => this.#nextReview.set(0);
+    const ofNodes = nodes.add(undefined, () => ({ push: reviewSoon, end() {} }));
+    const endWatch = directory.watchGroup(FAMILY_PREFIX + family, reviewSoon);
+    this.#process.onEnd(() => {
+      nodes.remove(ofNodes, undefined);
+      endWatch();
+      this.#nextReview.cancel();
+      this.#nextCheck.cancel();
+      this.#planner?.close();
+      onEnd();
+    });
+    void this.#announce().then(() => {
+      this.#hasMetOthers = true;
+      this.#review();
+    });
+  }
+
+  get localKeys(): string[] {
+    return [...this.#candidates].flatMap(([key, { runsHere }]) => (runsHere ? key : []));
+  }
+
+  async refresh(options?: WaitingOptions): Promise<RefreshResult> {
+    const { family } = this.#settings;
+    const defaultMs = 3 * Math.max(this.#context.core.limits.registerMs, this.#leases?.settings.ttlMs ?? 0);
+    const wait = toWaitOptions("refresh", checkMethodOptions(options, "refresh", REFRESH_OPTIONS), defaultMs);
+    return refreshFamily(
+      this.#context,
+      { family, keys: this.#keys, plannerPid: () => this.#plannerPid() },
+      wait,
+    );
+  }
+
+  leave(): Promise<void> {
+    this.#left ??= this.#leave();
+    return this.#left;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.leave();
+  }
+
+  /** The planner releases each job once it has another candidate. Jobs that it has not released at half time stop regardless. */
+  async #leave(): Promise<void> {
+    const { clock, drainDeadline, limits, self } = this.#context.core;
+    const beganAtMs = monotonicNow(clock);
+    const hasTime = (): boolean =>
+      2 * (monotonicNow(clock) - beganAtMs) <
+      (drainDeadline.isSet ? drainDeadline.endsAtMs - beganAtMs : limits.drainMs);
+    // A node that has only just joined must be known when this node's jobs are placed.
+    const isReplaced =
+      this.#process.alive && this.#stayingHosts().filter(({ node }) => node === self).length > 1;
+    if (!isReplaced) await this.#announce();
+    this.#publish({ leaves: true });
+    while (this.#process.alive && this.#candidates.size > 0 && hasTime() && this.#stayingHosts().length > 0)
+      await pause(clock, LEAVE_POLL_MS, this.#process.signal);
+    await Promise.all(Array.from(this.#candidates.values(), (candidate) => candidate.leaveInTurn()));
+    this.#process.exit();
+  }
+
+  #review(): void {
+    if (!this.#process.alive) return;
+    void this.#keys.catchUp();
+    if (this.#hasMetOthers && this.#plannerPid() === this.#process.pid) {
+      this.#planner ??= new FamilyPlanner(this.#context, this.#settings, this.#keys);
+      this.#planner.review();
+    } else {
+      this.#planner?.close();
+      this.#planner = undefined;
+    }
+  }
+
+  #check(): void {
+    this.#nextCheck.set(CHECK_MS);
+    void this.#keys.catchUp();
+    const { needed = 0, reached = 0 } = this.#leases?.stats() ?? {};
+    const lacksQuorum = reached < needed;
+    // Two checks must agree. Otherwise, after an outage for all, the first host to notice the end would get all jobs.
+    if (lacksQuorum === this.#lackedQuorum && lacksQuorum !== this.#status.lacksQuorum)
+      this.#publish({ lacksQuorum });
+    this.#lackedQuorum = lacksQuorum;
+  }
+
+  #handle(request: HostRequest): unknown {
+    switch (request.kind) {
+      case "orders":
+        // A planner that has been stalled or cut off may have an old list.
+        return request.list < this.#keys.newestVersion ? undefined : this.#obey(request.orders);
+      case "page":
+        return this.#keys.page(request.offset);
+      case "refresh":
+        return this.#readKeys();
+    }
+  }
+
+  async #obey(orders: Extract<HostRequest, { kind: "orders" }>["orders"]): Promise<void> {
+    const { directory } = this.#context;
+    for (const { failures, key, kind } of orders) {
+      const candidate = this.#candidates.get(key);
+      if (kind === "add") {
+        if (candidate === undefined && this.#left === undefined) this.#add(key, failures);
+      } else if (kind === "remove" || directory.candidatesOf(`${this.#settings.family}:${key}`).length > 1)
+        void candidate?.leaveInTurn();
+    }
+    // Senders must know of the new candidate before the old one stops, or they would not hold their messages.
+    if (orders.some(({ kind }) => kind === "add")) await this.#announce();
+  }
+
+  #add(key: string, failures: number): void {
+    const { family, strict } = this.#settings;
+    try {
+      const candidate = new Candidate<T>(
+        this.#context,
+        `${family}:${key}`,
+        (role) => this.#start.call(undefined, { ...role, key }),
+        strict,
+        { family, host: this.#process.pid, failures },
+      );
+      this.#candidates.set(key, candidate);
+      void candidate.left.then(() => this.#candidates.delete(key));
+    } catch (error) {
+      this.#context.log.warn(
+        { singletons: family, error },
+        "This node cannot take another job of a family of singletons.",
+      );
+    }
+  }
+
+  async #readKeys(): Promise<RefreshAnswer> {
+    if (this.#planner === undefined) return undefined;
+    try {
+      await this.#planner.refresh();
+      return { version: this.#keys.version };
+    } catch (error) {
+      if (error instanceof LimitExceededError && error.limit === "singletonKeys")
+        return { allowedKeys: error.allowed };
+      throw error;
+    }
+  }
+
+  #stayingHosts() {
+    const { family, strict } = this.#settings;
+    return hostsOf(this.#context.node, family).filter(({ meta }) => !meta.leaves && meta.strict === strict);
+  }
+
+  #plannerPid(): Pid | undefined {
+    return this.#stayingHosts().find(({ node }) => !this.#context.core.machine.isSuspect(node))?.pid;
+  }
+
+  #publish(change: Partial<HostStatus>): void {
+    this.#status = { ...this.#status, ...change };
+    publishStatus(this.#context, FAMILY_PREFIX + this.#settings.family, this.#process, this.#status);
+  }
+
+  async #announce(): Promise<void> {
+    const { core, node } = this.#context;
+    await node.settled({ timeoutMs: core.roundTrips.waitMs(ANNOUNCE) }).catch(() => {});
+  }
+}

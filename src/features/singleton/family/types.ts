@@ -1,0 +1,59 @@
+import type { Protocol } from "../../../node/handles/definitions.ts";
+import type { HandlerContext, WaitingOptions } from "../../../runtime/types.ts";
+import type { SingletonOptions, SingletonRole } from "../types.ts";
+
+/** The argument of the `start` function of `node.singletons`. */
+export interface KeyedRole<T> extends SingletonRole<T> {
+  /** The key that this job is for. */
+  readonly key: string;
+}
+
+/** Any iterable of strings, except a single string. */
+export type KeyList = Iterable<string> & object;
+
+export interface SingletonsOptions extends SingletonOptions {
+  /**
+   * The keys that must have a job, or a function that returns them within `limits.registerMs`. Only the node that has taken part longest
+   * reads them. A list may have `limits.singletonKeys` keys. If it is invalid, or the function fails, the previous list stays.
+   */
+  readonly keys: KeyList | (() => KeyList | PromiseLike<KeyList>);
+  /** How often `keys` is read. `Infinity`: only at `refresh()`, and when another node takes over the reading. Default: 30,000. */
+  readonly refreshMs?: number | undefined;
+  /** How long the set of nodes must be unchanged before jobs move for balance. `Infinity`: never. Default: 30,000. */
+  readonly rebalanceAfterMs?: number | undefined;
+}
+
+export interface RefreshResult {
+  /** The error message of each listed key whose job has failed, and does not run. */
+  readonly failed: ReadonlyMap<string, string>;
+}
+
+/** This node's part in a family of singletons: one job for each key, spread over the nodes that have called `node.singletons`. */
+export interface SingletonFamily extends AsyncDisposable {
+  /** The keys whose jobs run on this node now. */
+  readonly localKeys: string[];
+  /**
+   * Has `keys` read again. Resolves when the jobs of removed keys have stopped, and each listed key runs or has failed to start. The
+   * default timeout is three times `limits.registerMs`, or with `strict` three times the leases' `ttlMs` if that is longer.
+   *
+   * @throws CallFailedError if `keys` throws, hangs or returns an invalid list; LimitExceededError for too many keys; TimeoutError;
+   * BusClosedError
+   */
+  refresh(options?: WaitingOptions): Promise<RefreshResult>;
+  /** Withdraws this node. Resolves when its jobs have stopped, and other nodes have received their states. */
+  leave(): Promise<void>;
+}
+
+/** Like `Started`, with a `handle` that takes the messages of a `defineNames` definition. */
+export type StartedFor<P extends Protocol, T> = ResultFor<P, T> | Promise<ResultFor<P, T>>;
+
+type ResultFor<P extends Protocol, T> =
+  | {
+      readonly handle?: (
+        message: P["message"],
+        context: HandlerContext,
+      ) => P["answer"] | PromiseLike<P["answer"]>;
+      readonly stop?: () => T | Promise<T>;
+    }
+  | (() => T | Promise<T>)
+  | undefined;

@@ -1,0 +1,261 @@
+import { describe, expect, expectTypeOf, test } from "vitest";
+import {
+  type ClusterNode,
+  defineNames,
+  type KeyedRole,
+  type SingletonFamily,
+  type SingletonsOptions,
+} from "../../../../../src/index.ts";
+import { type SimulateOptions, type Simulation, simulate } from "../../../../../src/testing.ts";
+
+type Nodes = [ClusterNode, ClusterNode, ClusterNode];
+
+const keysUpTo = (length: number): string[] => Array.from({ length }, (_, index) => `k${index}`);
+
+async function run(
+  workload: (sim: Simulation, nodes: Nodes) => Promise<void>,
+  options: Partial<SimulateOptions> = {},
+) {
+  await simulate({ seeds: 1, ...options, workload: (sim) => workload(sim, [...sim.nodes] as Nodes) });
+}
+
+/** A family whose jobs count their calls, and hand the count over. */
+class Feeds {
+  list: () => unknown = () => keysUpTo(12);
+  breaks = (_node: string, _key: string): boolean => false;
+  readonly readers = new Set<string>();
+  readonly runs: (KeyedRole<number> & { node: string; atMs: number })[] = [];
+  readonly hosts = new Map<string, SingletonFamily>();
+  readonly #options: Partial<SingletonsOptions>;
+
+  constructor(options: Partial<SingletonsOptions>) {
+    this.#options = options;
+  }
+
+  join(node: ClusterNode): SingletonFamily {
+    const start = (role: KeyedRole<number>) => {
+      if (this.breaks(node.name, role.key)) throw new Error("broken");
+      this.runs.push({ ...role, node: node.name, atMs: Date.now() });
+      let calls = role.handed ?? 0;
+      return { handle: () => ++calls, stop: () => calls };
+    };
+    const keys = () => (this.readers.add(node.name) && this.list()) as string[];
+    const host = node.singletons("feed", start, { keys, rebalanceAfterMs: 5_000, ...this.#options });
+    this.hosts.set(node.name, host);
+    return host;
+  }
+
+  joinAll(nodes: readonly ClusterNode[]) {
+    return (nodes.map((node) => this.join(node)).at(-1) as SingletonFamily).refresh();
+  }
+
+  counts(nodes: readonly ClusterNode[]): number[] {
+    return nodes.map(({ name }) => this.hosts.get(name)?.localKeys.length ?? 0);
+  }
+}
+
+describe.each([false, true])("singletons with strict: %s", (strict) => {
+  const to = (key: string) => (strict ? { strictName: `feed:${key}` } : { name: `feed:${key}` });
+
+  test("J1, J2: one node reads the keys, and refresh() applies them", () =>
+    run(async (_, nodes) => {
+      const feeds = new Feeds({ strict });
+      await feeds.joinAll(nodes);
+      expect([feeds.counts(nodes), feeds.runs.length, feeds.readers.size]).toEqual([[4, 4, 4], 12, 1]);
+      feeds.list = () => ["k0", "new"];
+      expect(await feeds.hosts.get("n2")?.refresh()).toEqual({ failed: new Map() });
+      expect(feeds.runs.flatMap(({ key, signal }) => (signal.aborted ? [] : key))).toEqual(["k0", "new"]);
+      expect(await nodes[1].call(to("new"), 1)).toBe(1);
+    }));
+
+  test("J3, J5: jobs fail over from the reading node while the list is unavailable", () =>
+    run(async (sim, [a, b, c]) => {
+      const feeds = new Feeds({ strict });
+      await feeds.joinAll([a, b, c]);
+      feeds.list = () => Promise.reject(new Error("no database"));
+      await expect(feeds.hosts.get("n2")?.refresh()).rejects.toThrow("no database");
+      sim.kill(a);
+      await sim.sleep(strict ? 12_000 : 2_000);
+      expect([feeds.counts([b, c]), feeds.runs.length]).toEqual([[6, 6], 16]);
+    }));
+
+  test("J4: jobs move to new nodes after rebalanceAfterMs, and no more than needed", () =>
+    run(async (sim, [a, b, c]) => {
+      const feeds = new Feeds({ strict });
+      await feeds.joinAll([a]);
+      await feeds.joinAll([b, c]);
+      await sim.sleep(4_000);
+      expect(feeds.counts([a, b, c])).toEqual([12, 0, 0]);
+      await sim.sleep(4_000);
+      expect([feeds.counts([a, b, c]), feeds.runs.length]).toEqual([[4, 4, 4], 20]);
+    }));
+
+  test("J6: a rolling deploy moves each job once, with its state and its calls", () =>
+    run(
+      async (sim, nodes) => {
+        const feeds = new Feeds({ strict });
+        feeds.list = () => keysUpTo(13);
+        await feeds.joinAll(nodes);
+        const client = await sim.start("client");
+        const rounds: Promise<unknown>[] = [];
+        const timer = setInterval(
+          () => rounds.push(Promise.all(keysUpTo(13).map((key) => client.call(to(key), 1)))),
+          20,
+        );
+        for (const old of nodes) {
+          feeds.join(await sim.start(`new-${old.name}`));
+          await old.drain();
+        }
+        clearInterval(timer);
+        await sim.sleep(10_000);
+        expect(await Promise.all(rounds)).toEqual(rounds.map((_, round) => Array(13).fill(round + 1)));
+        expect(feeds.runs).toHaveLength(26);
+      },
+      { seeds: 3 },
+    ));
+
+  test("J6: two nodes that drain together hand all states to the third", () =>
+    run(
+      async (sim, [a, b, c]) => {
+        const feeds = new Feeds({ strict });
+        await feeds.joinAll([a, b, c]);
+        await Promise.all([a.drain(), sim.sleep(sim.random() * 100).then(() => b.drain())]);
+        await feeds.hosts.get("n3")?.refresh();
+        expect(feeds.runs.slice(12).filter(({ handed }) => handed === undefined)).toEqual([]);
+      },
+      { seeds: 5 },
+    ));
+
+  test("J7: each key runs once after a split", () =>
+    run(async (sim, [a, b, c]) => {
+      const feeds = new Feeds({ strict });
+      await feeds.joinAll([a, b, c]);
+      sim.partition([a], [b, c, ...sim.leases.servers]);
+      await sim.sleep(20_000);
+      expect(feeds.counts([a, b, c])).toEqual([strict ? 0 : 12, 6, 6]);
+      sim.heal();
+      await sim.sleep(20_000);
+      expect(feeds.counts([a, b, c])).toEqual([4, 4, 4]);
+    }));
+
+  test("J8: a key that never starts is tried on all nodes, and holds up no other", () =>
+    run(async (sim, [a, b, c]) => {
+      const feeds = new Feeds({ strict });
+      const tries: string[] = [];
+      feeds.list = () => ["bad", ...keysUpTo(12)];
+      feeds.breaks = (node, key) => key === "bad" && tries.push(node) > 0;
+      expect((await feeds.joinAll([a])).failed).toEqual(new Map([["bad", "broken"]]));
+      await feeds.joinAll([b, c]);
+      await sim.sleep(60_000);
+      expect([feeds.counts([a, b, c]), feeds.runs.length, new Set(tries).size]).toEqual([[4, 4, 4], 20, 3]);
+      expect(tries.length).toBeLessThan(10);
+    }));
+
+  test("J8: a node on which nothing starts rarely interrupts a job, and loses no state", () =>
+    run(async (sim, [a, b]) => {
+      const feeds = new Feeds({ strict });
+      feeds.breaks = (node) => node === b.name;
+      await feeds.joinAll([a]);
+      feeds.join(b);
+      await sim.sleep(150_000);
+      expect(feeds.counts([a, b])).toEqual([12, 0]);
+      expect(feeds.runs.slice(12).map(({ handed }) => handed)).toEqual([0, 0]);
+    }));
+
+  test("J9: fail() restarts a job, and quick repeats back off", () =>
+    run(async (sim, [a]) => {
+      const feeds = new Feeds({ strict, keys: ["only"] });
+      await feeds.joinAll([a]);
+      const seconds: number[] = [];
+      for (const ranMs of [0, 0, 0, 20_000]) {
+        await sim.sleep(ranMs);
+        const [{ length }, failedAtMs] = [feeds.runs, Date.now()];
+        for (const { fail } of feeds.runs) fail(new Error("closed"));
+        expect(feeds.runs.at(-1)?.signal.aborted).toBe(true);
+        await sim.eventually(() => feeds.runs.length > length);
+        seconds.push(Math.round((Date.now() - failedAtMs) / 1_000));
+      }
+      expect(seconds).toEqual([1, 2, 4, 1]);
+      feeds.runs[0]?.fail();
+      expect(feeds.runs.at(-1)?.signal.aborted).toBe(false);
+    }));
+
+  test("replace restarts this node's jobs with their states", () =>
+    run(async (_, nodes) => {
+      const feeds = new Feeds({ strict, replace: true });
+      await feeds.joinAll(nodes);
+      await feeds.joinAll([nodes[0]]);
+      expect(feeds.runs.slice(12).map(({ handed, node }) => `${node} ${handed}`)).toEqual(
+        Array(4).fill("n1 0"),
+      );
+    }));
+});
+
+test("J5: strict jobs leave a node that has lost only its lease servers", () =>
+  run(async (sim, [a, b, c]) => {
+    const feeds = new Feeds({ strict: true });
+    await feeds.joinAll([a, b, c]);
+    for (const server of sim.leases.servers) sim.leases.cut(server, a.id);
+    await sim.sleep(13_000);
+    expect(feeds.counts([a, b, c])).toEqual([0, 6, 6]);
+  }));
+
+test("J2: a slow older list does not replace a newer one", () =>
+  run(async (sim, [a]) => {
+    const feeds = new Feeds({});
+    const host = feeds.join(a);
+    feeds.list = () => sim.sleep(2_000).then(() => ["old"]);
+    const slow = host.refresh();
+    await sim.sleep(500);
+    feeds.list = () => ["new"];
+    await Promise.all([host.refresh(), slow]);
+    expect(feeds.runs.map(({ key }) => key)).toEqual(["new"]);
+  }));
+
+test.each([
+  ["a string", "acme", "iterable of strings"],
+  ["a number as a key", ["a", 7], "keys[1]"],
+  ["a key that is too long", ["x".repeat(500)], "keys[0]"],
+  ["too many keys", keysUpTo(13), "limits.singletonKeys"],
+  ["a promise that never settles", new Promise(() => {}), "keys"],
+])("J3: a list is refused, and stops no job: %s", (_what, list, message) =>
+  run(
+    async (_, [a, b]) => {
+      const feeds = new Feeds({});
+      await feeds.joinAll([a, b]);
+      feeds.list = () => list;
+      await expect(feeds.hosts.get("n2")?.refresh()).rejects.toThrow(message);
+      expect(feeds.counts([a, b])).toEqual([6, 6]);
+      expect(() => a.singletons("other", () => {}, { keys: list as string[] })).toThrow(message);
+    },
+    { options: { limits: { singletonKeys: 12 } } },
+  ),
+);
+
+test("J9: a single singleton has fail() too", () =>
+  run(async (sim, [a]) => {
+    const handed: unknown[] = [];
+    a.singleton("job", (role) => {
+      if (handed.push(role.handed) === 1) role.fail(new Error("closed"));
+      return () => "state";
+    });
+    await sim.sleep(1_500);
+    expect(handed).toEqual([undefined, "state"]);
+  }));
+
+test("a definition types the handler, and its handle reaches the jobs", () =>
+  run(async (_, [a]) => {
+    const Feed = defineNames<{ message: number; answer: string }>("feed");
+    const feeds = a.singletons(
+      Feed,
+      ({ key }) => ({
+        handle(message) {
+          expectTypeOf(message).toEqualTypeOf<number>();
+          return key.repeat(message);
+        },
+      }),
+      { keys: new Set(["ab"]).values() },
+    );
+    await feeds.refresh();
+    expect(await a.names.of(Feed).call("ab", 2)).toBe("abab");
+  }));

@@ -20,10 +20,14 @@ import {
   MAX_NAME_CHARS,
 } from "./singleton-group.ts";
 
+const UNPLACED: JobView = { stopping: [], runsOn: [], hasStarted: false, hasCandidate: true };
+
 /** Reads the groups of singletons for this node's candidates and senders. Its watches do not count toward `limits.watches`. */
 export class SingletonDirectory implements JobDirectory {
   /** How many jobs are stopping on this node. */
   stopping = 0;
+  /** For each family on this node, whether it lists a name. Such a name soon gets a candidate, if it has none. */
+  readonly families = new Set<(name: string, isStrict: boolean) => boolean>();
   readonly #reader: GroupReader;
   readonly #streams: EventStreams<GroupEvent>;
   readonly #nameStreams: EventStreams<NameEvent>;
@@ -48,16 +52,21 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   viewOf({ name, scope }: ScopedName, isStrict: boolean): JobView | undefined {
-    if (this.#groups.size === 0 || scope !== DEFAULT_SCOPE) return undefined;
+    if (this.#groups.size + this.families.size === 0 || scope !== DEFAULT_SCOPE) return undefined;
     const group = name.length > MAX_NAME_CHARS ? groupOf(name) : this.#groups.get(name);
-    if (group === undefined) return undefined;
+    if (group === undefined) return this.#viewOfListed(name, isStrict);
     const list = this.#reader.memberList(group);
     let views = this.#views.get(list);
     if (views === undefined) {
       views = { plain: readView(list, false), strict: readView(list, true) };
       this.#views.set(list, views);
     }
-    return isStrict ? views.strict : views.plain;
+    return (isStrict ? views.strict : views.plain) ?? this.#viewOfListed(name, isStrict);
+  }
+
+  #viewOfListed(name: string, isStrict: boolean): JobView | undefined {
+    for (const lists of this.families) if (lists(name, isStrict)) return UNPLACED;
+    return undefined;
   }
 
   candidatesOf(name: string): readonly Member<CandidateStatus>[] {

@@ -32,6 +32,8 @@ export interface CandidateStatus {
   /** For a job of `node.singletons`: the family's name, and its host process on the candidate's node. */
   readonly family?: string;
   readonly host?: Pid;
+  /** True once a family has withdrawn this candidate. */
+  readonly leaves?: boolean;
 }
 
 /** Tells candidates from other members of their group, which any process or HTTP session may have joined. */

@@ -131,10 +131,6 @@ export class Candidate<T> implements Singleton {
     return this.#leaving.signal;
   }
 
-  get left(): Promise<void> {
-    return this.#loopDone;
-  }
-
   get holder(): Pid | undefined {
     return this.#strict ? strictHolderOf(this.#node, this.#name) : this.#node.names.whereis(this.#name)?.pid;
   }
@@ -150,6 +146,7 @@ export class Candidate<T> implements Singleton {
 
   /** Like `leave`, for one of many jobs that leave together. */
   leaveInTurn(): Promise<void> {
+    if (this.#status.family !== undefined) this.#updateStatus({ leaves: true });
     this.#leavesInTurn ??= Promise.race([this.#drain(), this.#loopDone]);
     return this.#leavesInTurn;
   }

@@ -1,5 +1,9 @@
 import type { Notice } from "../../../global/types.ts";
-import { InvalidArgumentError, LimitExceededError } from "../../../kernel/errors/errors.ts";
+import {
+  InvalidArgumentError,
+  LimitExceededError,
+  NoSuchProcessError,
+} from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { printAs } from "../../../kernel/logging/custom-inspect.ts";
 import { ALWAYS_IDLE, monotonicNow, pause } from "../../../kernel/time/clock.ts";
@@ -42,6 +46,8 @@ export class FamilyHost<T> implements SingletonFamily {
   readonly #keys: SharedKeys;
   readonly #process: LocalProcess;
   readonly #candidates = new Map<string, Candidate<T>>();
+  /** Candidates that are leaving, with their keys. A key may get a new candidate meanwhile, if its move is called off. */
+  readonly #leavers = new Map<Candidate<T>, string>();
   readonly #nextReview: Deadline;
   readonly #nextCheck: Deadline;
   #status: HostStatus;
@@ -93,7 +99,15 @@ export class FamilyHost<T> implements SingletonFamily {
     const reviewSoon = (): void => this.#nextReview.set(0);
     const ofNodes = nodes.add(undefined, () => ({ push: reviewSoon, end() {} }));
     const endWatch = directory.watchGroup(FAMILY_PREFIX + family, reviewSoon);
+    const prefix = `${family}:`;
+    const lists = (name: string, isStrict: boolean): boolean =>
+      isStrict === strict &&
+      !this.#status.leaves &&
+      name.startsWith(prefix) &&
+      this.#keys.keys.has(name.slice(prefix.length));
+    directory.families.add(lists);
     this.#process.onEnd(() => {
+      directory.families.delete(lists);
       nodes.remove(ofNodes, undefined);
       endWatch();
       this.#nextReview.cancel();
@@ -108,13 +122,16 @@ export class FamilyHost<T> implements SingletonFamily {
   }
 
   get localKeys(): string[] {
-    return [...this.#candidates].flatMap(([key, { runsHere }]) => (runsHere ? key : []));
+    const leavers = Array.from(this.#leavers, ([candidate, key]) => [key, candidate] as const);
+    return [...this.#candidates, ...leavers].flatMap(([key, { runsHere }]) => (runsHere ? key : []));
   }
 
   async refresh(options?: WaitingOptions): Promise<RefreshResult> {
     const { family } = this.#settings;
     const defaultMs = 3 * Math.max(this.#context.core.limits.registerMs, this.#leases?.settings.ttlMs ?? 0);
     const wait = toWaitOptions("refresh", checkMethodOptions(options, "refresh", REFRESH_OPTIONS), defaultMs);
+    // This node has left the family, and so have all others.
+    if (this.#stayingHosts().length === 0) throw new NoSuchProcessError(this.#process.pid);
     return refreshFamily(
       this.#context,
       { family, keys: this.#keys, plannerPid: () => this.#plannerPid() },
@@ -145,7 +162,8 @@ export class FamilyHost<T> implements SingletonFamily {
     this.#publish({ leaves: true });
     while (this.#process.alive && this.#candidates.size > 0 && hasTime() && this.#stayingHosts().length > 0)
       await pause(clock, LEAVE_POLL_MS, this.#process.signal);
-    await Promise.all(Array.from(this.#candidates.values(), (candidate) => candidate.leaveInTurn()));
+    for (const key of this.#candidates.keys()) this.#withdraw(key);
+    await Promise.all(Array.from(this.#leavers.keys(), (candidate) => candidate.leaveInTurn()));
     this.#process.exit();
   }
 
@@ -187,11 +205,10 @@ export class FamilyHost<T> implements SingletonFamily {
   async #obey(orders: Extract<HostRequest, { kind: "orders" }>["orders"]): Promise<void> {
     const { directory } = this.#context;
     for (const { failures, key, kind } of orders) {
-      const candidate = this.#candidates.get(key);
-      if (kind === "add") {
-        if (candidate === undefined && this.#left === undefined) this.#add(key, failures);
-      } else if (kind === "remove" || directory.candidatesOf(`${this.#settings.family}:${key}`).length > 1)
-        void candidate?.leaveInTurn();
+      const staying = () =>
+        directory.candidatesOf(`${this.#settings.family}:${key}`).filter(({ meta }) => !meta.leaves);
+      if (kind === "add" && !this.#candidates.has(key) && this.#left === undefined) this.#add(key, failures);
+      if (kind === "remove" || (kind === "release" && staying().length > 1)) this.#withdraw(key);
     }
     // Senders must know of the new candidate before the old one stops, or they would not hold their messages.
     if (orders.some(({ kind }) => kind === "add")) await this.#announce();
@@ -208,13 +225,20 @@ export class FamilyHost<T> implements SingletonFamily {
         { family, host: this.#process.pid, failures },
       );
       this.#candidates.set(key, candidate);
-      void candidate.left.then(() => this.#candidates.delete(key));
     } catch (error) {
       this.#context.log.warn(
         { singletons: family, error },
         "This node cannot take another job of a family of singletons.",
       );
     }
+  }
+
+  #withdraw(key: string): void {
+    const candidate = this.#candidates.get(key);
+    if (candidate === undefined) return;
+    this.#candidates.delete(key);
+    this.#leavers.set(candidate, key);
+    void candidate.leaveInTurn().then(() => this.#leavers.delete(candidate));
   }
 
   async #readKeys(): Promise<RefreshAnswer> {

@@ -6,18 +6,21 @@ const REVIEW_MS = 250;
 const REPEAT_MS = 1_000;
 /** A move for balance that takes longer no longer holds up the next one. */
 const MOVE_MS = 30_000;
+/** For this long after a move for balance, a failure of the job counts against its new host. */
+const PROBATION_MS = 2 * MOVE_MS;
 /** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */
 const AVOID_MS = { first: 60_000, last: 3_600_000 } as const;
 
 export interface HostView {
   readonly id: string;
+  readonly node: string;
   /** An `impaired` host is suspect, or cannot get leases. */
   readonly state: "usable" | "impaired" | "leaving";
 }
 
 export interface CandidateView {
   readonly host: string;
-  readonly phase: "waiting" | "starting" | "running" | "stopping" | "failed";
+  readonly phase: "waiting" | "starting" | "running" | "stopping" | "failed" | "leaving";
   /** How often the job has failed in a row, on any host. */
   readonly failures: number;
 }
@@ -41,6 +44,12 @@ interface Host {
   readonly id: string;
   state: HostView["state"];
   readonly keys: Set<string>;
+  readonly node: string;
+  /** The keys that have just moved here for balance, and when the last one did. */
+  readonly arrivals: Set<string>;
+  arrivedAtMs: number;
+  /** A key that came here because it had failed elsewhere. It is the first to move for balance. */
+  displaced?: string;
   failedMoves: number;
   avoidUntilMs: number;
 }
@@ -99,9 +108,18 @@ export class JobPlacement {
     const changed = new Set(before.values());
     this.#hosts = new Map();
     for (const view of views) {
-      const { id } = view;
+      const { id, node } = view;
       const state = view.state === "impaired" && !hasUsable ? "usable" : view.state;
-      const host = before.get(id) ?? { id, state, keys: new Set<string>(), failedMoves: 0, avoidUntilMs: 0 };
+      const host = before.get(id) ?? {
+        id,
+        node,
+        arrivals: new Set<string>(),
+        arrivedAtMs: 0,
+        state,
+        keys: new Set<string>(),
+        failedMoves: 0,
+        avoidUntilMs: 0,
+      };
       if (before.get(id)?.state === state) changed.delete(host);
       else changed.add(host);
       host.state = state;
@@ -126,6 +144,11 @@ export class JobPlacement {
   /** Returns the orders to send, and when the next step is due if nothing changes. */
   step(nowMs: number): { readonly orders: readonly Order[]; readonly dueAtMs: number } {
     this.#orders = [];
+    for (const host of this.#hosts.values()) {
+      if (host.arrivals.size === 0 || nowMs - host.arrivedAtMs < PROBATION_MS) continue;
+      host.arrivals.clear();
+      host.failedMoves = 0;
+    }
     const jobs = Array.from(this.#unsettled, ([key, job]) => ({
       key,
       job,
@@ -158,7 +181,7 @@ export class JobPlacement {
     );
     const next =
       (holders.find(({ host }) => host === owner) ?? holders[0])?.host ??
-      [owner, ...candidates.map(({ host, phase }) => (phase === "stopping" ? undefined : host))].find(
+      [owner, ...candidates.map(({ host, phase }) => (phase === "leaving" ? undefined : host))].find(
         (id) => stateOf(id) === "usable",
       );
     this.#setOwner(key, this.#listed.has(key) ? this.#hosts.get(next ?? "") : undefined);
@@ -166,15 +189,17 @@ export class JobPlacement {
 
   #remove(key: string, job: Unsettled, candidates: readonly CandidateView[], nowMs: number): boolean {
     // A waiting candidate goes first, or it would start the job.
-    const idle = candidates.filter((each) => !holds(each));
-    for (const { host } of idle.length > 0 ? idle : candidates) this.#order("remove", host, key, job, nowMs);
+    const staying = candidates.filter(({ phase }) => phase !== "leaving");
+    const idle = staying.filter((each) => !holds(each));
+    for (const { host } of idle.length > 0 ? idle : staying) this.#order("remove", host, key, job, nowMs);
     return candidates.length === 0 && job.adding === undefined;
   }
 
   #place(key: string, job: Unsettled, candidates: readonly CandidateView[], nowMs: number): boolean {
-    const candidateOn = (host: Host | undefined) => candidates.find((each) => each.host === host?.id);
+    const candidateOn = (host: Host | undefined) =>
+      candidates.find((each) => each.host === host?.id && each.phase !== "leaving");
     let owner = this.#owners.get(key);
-    if (owner !== undefined) track(job, owner, candidateOn(owner), nowMs);
+    if (owner !== undefined) track(key, job, owner, candidateOn(owner), nowMs);
     // This comes before the owner's own next attempt.
     const leavesAtMs = job.failedAtMs + exponentialBackoff(BACKOFF_MS, job.failures - 1) / 2;
     if (
@@ -186,7 +211,7 @@ export class JobPlacement {
       job.failedOn = job.failedOn.includes(owner) ? [owner] : [...job.failedOn, owner];
       owner = undefined;
     }
-    owner ??= this.#choose(job.failedOn, nowMs);
+    owner ??= this.#replacementOf(candidates, job) ?? this.#choose(job.failedOn, nowMs);
     this.#setOwner(key, owner);
     const own = candidateOn(owner);
     if (owner !== undefined && own === undefined) this.#order("add", owner.id, key, job, nowMs);
@@ -194,11 +219,23 @@ export class JobPlacement {
     for (const other of candidates) {
       // The resolver ends one of two holders, and an impaired holder may recover.
       const stays = holds(other) && (holds(own) || this.#hosts.get(other.host)?.state === "impaired");
-      if (other !== own && other.phase !== "stopping" && !stays)
+      if (other !== own && other.phase !== "leaving" && !stays)
         this.#order("release", other.host, key, job, nowMs);
     }
     if (job.runsSinceMs === undefined || candidates.length > 1) return false;
-    return job.failures === 0 || nowMs - job.runsSinceMs >= STABLE_RUN_MS;
+    if (job.failures > 0 && nowMs - job.runsSinceMs < STABLE_RUN_MS) return false;
+    // The job runs here, so a host that has failed it and runs nothing else is broken.
+    for (const host of job.failedOn)
+      if (host.keys.size === 0 && host.avoidUntilMs <= nowMs) avoid(host, nowMs);
+    if (owner !== undefined && job.failedOn.length > 0) owner.displaced = key;
+    return true;
+  }
+
+  /** After a hot reload, jobs stay on their node. */
+  #replacementOf([only]: readonly CandidateView[], job: Unsettled): Host | undefined {
+    const former = this.#hosts.get(only?.host ?? "");
+    if (former?.state !== "leaving" || job.failedOn.length > 0) return undefined;
+    return [...this.#hosts.values()].find(({ node, state }) => node === former.node && state === "usable");
   }
 
   /** Returns the host with the fewest jobs. Of equals it takes the youngest, which a rolling deploy will not replace next. */
@@ -244,8 +281,11 @@ export class JobPlacement {
   }
 
   #moveOne(from: Host, to: Host, nowMs: number): void {
-    for (const key of from.keys) {
+    const { displaced = "" } = from;
+    for (const key of from.keys.has(displaced) && !this.#unsettled.has(displaced) ? [displaced] : from.keys) {
       if (this.#unsettled.has(key)) continue;
+      to.arrivals.add(key);
+      to.arrivedAtMs = nowMs;
       const job = { ...newUnsettled(nowMs), movesFrom: from };
       this.#unsettled.set(key, job);
       this.#setOwner(key, to);
@@ -272,7 +312,13 @@ export class JobPlacement {
 }
 
 /** Records how the job fares on its owner. */
-function track(job: Unsettled, owner: Host, own: CandidateView | undefined, nowMs: number): void {
+function track(
+  key: string,
+  job: Unsettled,
+  owner: Host,
+  own: CandidateView | undefined,
+  nowMs: number,
+): void {
   job.runsSinceMs = own?.phase === "running" ? (job.runsSinceMs ?? nowMs) : undefined;
   if (own?.phase === "failed" && own.failures !== job.failures) {
     job.failures = own.failures;
@@ -280,13 +326,20 @@ function track(job: Unsettled, owner: Host, own: CandidateView | undefined, nowM
   }
   const isOverdue = nowMs - job.sinceMs >= MOVE_MS;
   job.isStuck = job.failures >= LOCAL_ATTEMPTS || (own?.phase === "starting" && isOverdue);
-  if (job.movesFrom === undefined) return;
-  if (own?.phase === "running") owner.failedMoves = 0;
-  else if (job.isStuck) {
-    owner.avoidUntilMs = nowMs + exponentialBackoff(AVOID_MS, owner.failedMoves);
-    owner.failedMoves += 1;
-  } else if (!isOverdue) return;
-  job.movesFrom = undefined;
+  if (own?.phase === "running" || job.isStuck || isOverdue) job.movesFrom = undefined;
+  if (!owner.arrivals.has(key)) return;
+  if (job.failures >= LOCAL_ATTEMPTS) avoid(owner, nowMs);
+  else if (job.isStuck || own?.phase === "failed") {
+    // No further job follows until this one has been retried, or its `start` has returned.
+    owner.avoidUntilMs = Math.max(owner.avoidUntilMs, nowMs + 2 * REPEAT_MS);
+    owner.arrivedAtMs = nowMs;
+  }
+}
+
+function avoid(host: Host, nowMs: number): void {
+  host.avoidUntilMs = nowMs + exponentialBackoff(AVOID_MS, host.failedMoves);
+  host.failedMoves += 1;
+  host.arrivals.clear();
 }
 
 function newUnsettled(sinceMs: number): Unsettled {

@@ -128,7 +128,7 @@ export class FamilyPlanner {
 
   #viewOf({ meta, node, pid }: Member<HostStatus>): HostView {
     const isImpaired = meta.lacksQuorum || this.#context.core.machine.isSuspect(node);
-    return { id: pid, state: meta.leaves ? "leaving" : isImpaired ? "impaired" : "usable" };
+    return { id: pid, node, state: meta.leaves ? "leaving" : isImpaired ? "impaired" : "usable" };
   }
 
   #candidatesOf(key: string): CandidateView[] {
@@ -139,8 +139,9 @@ export class FamilyPlanner {
   }
 }
 
-function phaseOf({ available, failed, pid, runs, stops }: CandidateStatus): CandidateView["phase"] {
+function phaseOf({ failed, leaves, pid, runs, stops }: CandidateStatus): CandidateView["phase"] {
+  if (leaves === true) return "leaving";
   if (pid === undefined && failed !== undefined) return "failed";
-  if (available === false || (pid !== undefined && stops === true)) return "stopping";
+  if (pid !== undefined && stops === true) return "stopping";
   return runs ? "running" : pid === undefined ? "waiting" : "starting";
 }

@@ -68,7 +68,7 @@ export async function refreshFamily(
     hostsOf(node, family).flatMap(({ meta, pid }) => (meta.leaves ? pid : [])),
   );
   const runs = (key: string): boolean =>
-    statusesOf(key).some((status) => status.runs && !leaving.has(status.host));
+    statusesOf(key).some((status) => status.runs && !status.leaves && !leaving.has(status.host));
   const failed = new Map<string, string>();
   for (const key of new Set([...keys.keys, ...directory.keysOf(family)]))
     while (keys.keys.has(key) ? !runs(key) && !failed.has(key) : statusesOf(key).length > 0) {

@@ -37,7 +37,7 @@ export interface SingletonFamily extends AsyncDisposable {
    * default timeout is three times `limits.registerMs`, or with `strict` three times the leases' `ttlMs` if that is longer.
    *
    * @throws CallFailedError if `keys` throws, hangs or returns an invalid list; LimitExceededError for too many keys; TimeoutError;
-   * BusClosedError
+   * NoSuchProcessError if all nodes have left the family; BusClosedError
    */
   refresh(options?: WaitingOptions): Promise<RefreshResult>;
   /** Withdraws this node. Resolves when its jobs have stopped, and other nodes have received their states. */

@@ -126,6 +126,30 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
       { seeds: 5 },
     ));
 
+  test("J6: a job keeps its state if the target of its move drains", () =>
+    run(async (sim, [a, b]) => {
+      const handed: unknown[] = [];
+      const start = (role: KeyedRole<number>) => {
+        handed.push(role.handed);
+        return { stop: () => Promise.race([b.drain(), sim.sleep(300)]).then(() => 1) };
+      };
+      for (const node of [a, b])
+        await node.singletons("feed", start, { keys: keysUpTo(2), strict, rebalanceAfterMs: 500 }).refresh();
+      await sim.sleep(3_000);
+      expect(handed).toEqual([undefined, undefined, 1]);
+    }));
+
+  test("J8: a node whose jobs soon call fail() gets no more of them for a while", () =>
+    run(async (sim, [a, b]) => {
+      const feeds = new Feeds({ strict });
+      await feeds.joinAll([a]);
+      feeds.join(b);
+      setInterval(() => feeds.runs.map(({ fail, node }) => node === b.name && fail()), 100);
+      await sim.sleep(60_000);
+      expect(feeds.counts([a, b])).toEqual([12, 0]);
+      expect(feeds.runs.filter(({ node }) => node === a.name).length).toBeLessThanOrEqual(12 + 3);
+    }));
+
   test("J7: each key runs once after a split", () =>
     run(async (sim, [a, b, c]) => {
       const feeds = new Feeds({ strict });
@@ -183,10 +207,11 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
   test("replace restarts this node's jobs with their states", () =>
     run(async (_, nodes) => {
       const feeds = new Feeds({ strict, replace: true });
-      await feeds.joinAll(nodes);
+      await feeds.joinAll(nodes.slice(0, 2));
+      await feeds.joinAll([nodes[2]]);
       await feeds.joinAll([nodes[0]]);
       expect(feeds.runs.slice(12).map(({ handed, node }) => `${node} ${handed}`)).toEqual(
-        Array(4).fill("n1 0"),
+        Array(6).fill("n1 0"),
       );
     }));
 });

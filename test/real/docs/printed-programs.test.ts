@@ -296,6 +296,41 @@ test("the live page's first screen shows the tutorial's chat and the guide's ser
   expect(problems).toEqual([]);
 });
 
+follow("docs/guides/job-per-tenant.md", "the jobs spread out, and survive a kill", async (reader) => {
+  for (const file of ["pollers.mjs", "main.mjs", "pollers.test.mjs"]) await reader.save(file);
+  expect(await reader.run("node --test")).toMatch(/\bpass 1\b/);
+  await reader.run("echo");
+  const tenants = ["ant", "bee", "cat", "dog", "elk", "fox"];
+  const jobsOf = ({ stdout }: OsProcess): string[] => {
+    const running = new Set<string>();
+    for (const [, verb, key = ""] of stdout.matchAll(/^(start|stop) (\w+)/gm))
+      running[verb === "start" ? "add" : "delete"](key);
+    return [...running];
+  };
+  const shareEvenly = (...servers: OsProcess[]) =>
+    eventually(
+      () =>
+        servers.flatMap(jobsOf).sort().join() === tenants.join() &&
+        servers.every((server) => jobsOf(server).length === tenants.length / servers.length),
+      { what: () => servers.map(({ output }) => output).join("\n") },
+    );
+  const start = () => ready(reader.start("node main.mjs"), "ready");
+
+  const first = await start();
+  await shareEvenly(first);
+  const [second, third] = await Promise.all([start(), start()]);
+  await shareEvenly(first, second, third);
+  const [moved] = jobsOf(second).sort();
+  await reader.run("kill -9", { PID: `${first.pid}` });
+  await shareEvenly(second, third);
+  tenants.splice(-1, 1, "gnu");
+  await writeFile(join(reader.folder, "tenants.json"), JSON.stringify(tenants));
+  await shareEvenly(second, third);
+  await interrupt(second);
+  await shareEvenly(third);
+  expect(third.stdout).toMatch(new RegExp(`start ${moved} after [1-9]`));
+});
+
 follow(
   "docs/guides/run-a-job-once.md",
   "the scheduled job loses no tick when servers are killed",

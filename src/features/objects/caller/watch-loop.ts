@@ -36,6 +36,8 @@ const MOVING_MS = { first: 10, last: 100 } as const;
 /** Hosts of earlier releases reply at once, so they are polled. */
 const POLL_MS = 1_000;
 
+/** Without a reason, each abort would create an error with a stack trace. */
+const ABANDONED = "The watch no longer needs the answer.";
 const NO_HOST = "A watch is stale, because no reachable node has called node.host() for its type.";
 const READ_FAILED = "The read of a watched object failed. The watch is stale, and will be retried.";
 
@@ -75,7 +77,11 @@ export class WatchLoop {
   refusal: string | undefined;
   readonly #parts: WatchLoopParts;
   readonly target: WatchTarget;
-  readonly #closing = new AbortController();
+  isClosed = false;
+  /** Created on demand, because a signal is costly and most watches never pause or confirm. */
+  #closing: AbortController | undefined;
+  /** Requests share it until one is aborted, so that a renewal creates no signal. */
+  #controller = new AbortController();
   #shard: number;
   /** False if the next request must be answered at once, to confirm or replace the value. */
   #mayWait = false;
@@ -99,8 +105,10 @@ export class WatchLoop {
     void this.#run();
   }
 
-  get isClosed(): boolean {
-    return this.#closing.signal.aborted;
+  get #closingSignal(): AbortSignal {
+    this.#closing ??= new AbortController();
+    if (this.isClosed) this.#closing.abort(ABANDONED);
+    return this.#closing.signal;
   }
 
   /** Calls `done` when `state` has a value that was read after this call, or is not live. Concurrent refreshes share a request. */
@@ -110,7 +118,7 @@ export class WatchLoop {
       if (this.#queued.length === 0) this.#queuedAtMs = monotonicNow(this.#parts.cluster.clock);
       this.#queued.push(done);
       this.#confirmSoon();
-      if (this.#request?.isWaiting === true) this.#request.controller.abort();
+      if (this.#request?.isWaiting === true) this.#request.controller.abort(ABANDONED);
     }
   }
 
@@ -124,7 +132,7 @@ export class WatchLoop {
     const owner = this.#parts.ownerOf(this.#shard);
     if (owner === undefined) return false;
     const message = this.#messageFor([`${this.#parts.id} confirm`, undefined, 0, true]);
-    const options = { timeoutMs: TIMEOUT_MS, signal: this.#closing.signal };
+    const options = { timeoutMs: TIMEOUT_MS, signal: this.#closingSignal };
     const reply = (await this.#parts.cluster.call(owner, message, options).catch(() => [])) as HostReply;
     if (reply[0] !== WATCHED || reply[3] !== true) return false;
     if (reply[1][2] !== undefined) this.onSaved(reply[1][2]);
@@ -147,14 +155,15 @@ export class WatchLoop {
     const isSameOwner = this.#parts.ownerOf(this.#shard) === request.owner;
     if (isSameOwner && this.#parts.cluster.reconnects() === request.reconnects) return;
     this.#confirmSoon();
-    request.controller.abort();
+    request.controller.abort(ABANDONED);
   }
 
   close(): void {
     const { cluster, id } = this.#parts;
     const request = this.#request;
-    this.#closing.abort();
-    request?.controller.abort();
+    this.isClosed = true;
+    this.#closing?.abort(ABANDONED);
+    request?.controller.abort(ABANDONED);
     this.#settle(true);
     // Without this, the object would stay active until the request expires.
     if (request?.isWaiting === true)
@@ -169,7 +178,7 @@ export class WatchLoop {
     await Promise.resolve();
     while (!this.isClosed) {
       const delayMs = await this.#ask();
-      if (delayMs > 0) await pause(this.#parts.cluster.clock, delayMs, this.#closing.signal);
+      if (delayMs > 0) await pause(this.#parts.cluster.clock, delayMs, this.#closingSignal);
     }
   }
 
@@ -178,7 +187,8 @@ export class WatchLoop {
     const { cluster, id, ownerOf } = this.#parts;
     const owner = ownerOf(this.#shard);
     if (owner === undefined) return this.#retryAfterMove();
-    const controller = new AbortController();
+    if (this.#controller.signal.aborted) this.#controller = new AbortController();
+    const controller = this.#controller;
     const { signal } = controller;
     const isWaiting = this.#mayWait;
     const message = this.#messageFor([id, this.#newest, isWaiting ? WAIT_MS : 0]);
@@ -247,7 +257,8 @@ export class WatchLoop {
     if (code !== "REFUSED") return this.#fail(messageOf(error.cause));
     if (typeof message === "string") this.refusal = message;
     this.version = undefined;
-    this.#closing.abort();
+    this.isClosed = true;
+    this.#closing?.abort(ABANDONED);
     this.#set("refused", undefined);
     this.#settle(true);
     return 0;
@@ -272,7 +283,7 @@ export class WatchLoop {
     const waitedMs = this.#queued.length === 0 ? 0 : monotonicNow(clock) - this.#queuedAtMs;
     this.#cancelStale ??= clock.after(Math.max(0, roundTrips.waitMs(STALE) - waitedMs), () => {
       // The request in flight is older than the queued refreshes, so its answer must not make the watch live again.
-      if (this.#queued.length > 0) this.#request?.controller.abort();
+      if (this.#queued.length > 0) this.#request?.controller.abort(ABANDONED);
       const { cluster, ownerOf } = this.#parts;
       if (ownerOf(this.#shard) === undefined) cluster.logger.warn({ object: this.target.type }, NO_HOST);
       this.#turnStale();

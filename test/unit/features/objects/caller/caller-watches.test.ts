@@ -9,6 +9,7 @@ import {
   WATCHED,
 } from "../../../../../src/features/objects/messages.ts";
 import type { Version } from "../../../../../src/features/objects/version.ts";
+import { whenAborted } from "../../../../../src/kernel/abort-listeners.ts";
 import { CallFailedError } from "../../../../../src/kernel/errors/errors.ts";
 import type { Pid } from "../../../../../src/kernel/ids.ts";
 import { CONFIRM, REFUSAL } from "../../../../../src/kernel/internal-symbols.ts";
@@ -23,7 +24,7 @@ const refused = () => new CallFailedError("a" as Pid, { code: "REFUSED", message
 /** Opens a watch that has the value 1 at version 5.1, and whose next request waits for a change. */
 async function startLive() {
   const clock = new VirtualClock();
-  const sent: { owner: Pid; request: CallRequest; answer: Deferred<unknown> }[] = [];
+  const sent: { owner: Pid; request: CallRequest; answer: Deferred<unknown>; signal: unknown }[] = [];
   const cluster = {
     clock,
     id: "me",
@@ -34,8 +35,8 @@ async function startLive() {
     roundTrips: { waitMs: ({ minMs }: { minMs: number }) => minMs },
     call: (owner: Pid, request: CallRequest, { signal }: { signal?: AbortSignal }) => {
       const answer = deferred<unknown>();
-      signal?.addEventListener("abort", () => answer.reject(signal.reason));
-      sent.push({ owner, request, answer });
+      whenAborted(signal, () => answer.reject(signal?.reason));
+      sent.push({ owner, request, answer, signal });
       return answer.promise;
     },
   };
@@ -93,6 +94,16 @@ test("confirming that a watch is up to date fails while no node owns the object"
   const confirmed = confirm();
   expect(sent).toHaveLength(2);
   expect(await confirmed).toBe(false);
+});
+
+test("a watch's requests share one signal until it is aborted", async () => {
+  const { reply, sent, watch } = await startLive();
+  const signals = () => new Set(sent.map(({ signal }) => signal)).size;
+  await reply([WATCHED, [1, 1, 5n]]);
+  expect([sent.length, signals()]).toEqual([3, 1]);
+  const refreshed = watch.refresh();
+  await reply(watched([1, 2, 5n], 2));
+  expect([await refreshed, signals()]).toEqual([{ status: "live", value: 2 }, 2]);
 });
 
 test("a watch asks for state at least as new as its own node's calls have seen", async () => {

@@ -1,6 +1,7 @@
 // One scenario for each count in docs/limits.md. The node `here` reaches the limit.
 import { equal, ok } from "node:assert/strict";
 import {
+  type ClusterNode,
   createPubSub,
   defineObject,
   embeddedBus,
@@ -124,6 +125,37 @@ const leaseWaiters = limit("leaseWaiters", async ({ here, there }, size) => {
   await Promise.all([lease.release(), ...turns]);
 });
 
+function singletonKeys(strict: boolean): Scenario {
+  return limit("singletonKeys", async ({ here, there }, size, measureHeap) => {
+    const keys = range(size, (item) => `key-${item}`);
+    const starts = expecting(size);
+    let startsWithoutState = 0;
+    const join = (node: ClusterNode) =>
+      node.singletons<string>(
+        "job",
+        ({ handed, key }) => {
+          if (handed === undefined) startsWithoutState += 1;
+          starts.add();
+          return { stop: () => key };
+        },
+        { keys, strict, rebalanceAfterMs: 1 },
+      );
+    const first = join(here);
+    await starts.completion;
+    await here.settled();
+    measureHeap?.();
+    const half = Math.floor(size / 2);
+    starts.expect(half);
+    await using second = join(there);
+    await starts.completion;
+    starts.expect(size - half);
+    await Promise.all([first.leave(), starts.completion]);
+    await second.refresh();
+    equal(second.localKeys.length, size);
+    equal(startsWithoutState, size, `${startsWithoutState - size} jobs lost their state.`);
+  });
+}
+
 const mailbox = limit("mailbox", async ({ here, there }, size) => {
   const { opened, open } = gate();
   const { pid } = here.spawn(() => opened);
@@ -156,9 +188,12 @@ const pendingRequests = limit("pendingRequests", async ({ here }, size) => {
   const holder = here.spawn();
   const done = expecting(size);
   const onDone = (): void => done.add();
-  // In one turn, because otherwise the first requests would finish before the last begin.
-  for (let item = 0; item < size; item += 1) void here.names.register(`name-${item}`, holder).then(onDone);
-  await done.completion;
+  const register = (item: number): void => void here.names.register(`name-${item}`, holder).then(onDone);
+  // The turns are long, so that few requests finish between them. Calls of `settled()` replace those few.
+  await inTurns(size, register, Math.ceil(size / 10));
+  const rest = range(size - here.stats().pendingRequests, () => here.settled());
+  equal(here.stats().pendingRequests, size);
+  await Promise.all([done.completion, ...rest]);
 });
 
 const watches = limit("watches", async ({ here, there }, size) => {
@@ -181,7 +216,7 @@ const watchQueue = limit("watchQueue", async ({ here, there }, size) => {
   for (let item = 0; item < size; item += 1) equal((await watch.next()).value?.kind, "joined");
 });
 
-const objectWatches = limit("objectWatches", async ({ here, there }, size) => {
+const objectWatches = limit("objectWatches", async ({ here, there }, size, measureHeap) => {
   there.host(Counter);
   await there.object(Counter, "first").add();
   const live = expecting(size);
@@ -194,6 +229,7 @@ const objectWatches = limit("objectWatches", async ({ here, there }, size) => {
     }
   });
   await live.completion;
+  measureHeap?.();
   await sendInLanes(size, LANES, (item) => there.object(Counter, `key-${item}`).add());
   await Promise.all(readers);
 });
@@ -218,6 +254,8 @@ export const LIMITS: readonly Scenario[] = [
   namesPerNode,
   { ...leases, needsLeases: true },
   { ...leaseWaiters, needsLeases: true },
+  singletonKeys(false),
+  { ...singletonKeys(true), name: "strictSingletonKeys", needsLeases: true },
   mailbox,
   { ...objectMailbox, name: "objectMailbox" },
   pendingCalls,

@@ -8,8 +8,8 @@ export interface Scenario {
   /** The full number of items. */
   readonly size: number;
   readonly needsLeases?: true;
-  /** Throws if an item is refused or lost. */
-  run(pair: Pair, size: number): Promise<void>;
+  /** Throws if an item is refused or lost. It may call `measureHeap` while all items exist. */
+  run(pair: Pair, size: number, measureHeap?: () => void): Promise<void>;
 }
 
 const ITEMS_PER_TURN = 1_000;
@@ -19,11 +19,15 @@ export function range<T>(length: number, make: (item: number) => T): T[] {
 }
 
 /** Like `range`, but yields to the event loop, so that the benchmark's own loop is not counted as a stall. */
-export async function inTurns<T>(length: number, make: (item: number) => T): Promise<T[]> {
+export async function inTurns<T>(
+  length: number,
+  make: (item: number) => T,
+  perTurn = ITEMS_PER_TURN,
+): Promise<T[]> {
   const results: T[] = [];
   for (let item = 0; item < length; item += 1) {
     results.push(make(item));
-    if (results.length % ITEMS_PER_TURN === 0) await setImmediate();
+    if (results.length % perTurn === 0) await setImmediate();
   }
   return results;
 }

@@ -19,6 +19,8 @@ export interface LoadCost {
   readonly itemUs: number;
   /** The most processor time between two turns of the event loop. */
   readonly stallMs: number;
+  /** The heap per item, if the scenario measures it. */
+  readonly itemBytes: number | undefined;
 }
 
 /** Short rounds are noisy, so they are repeated until one of these is reached. */
@@ -44,22 +46,38 @@ async function measure(scenario: Scenario, size: number): Promise<LoadCost> {
   return {
     itemUs: summarize(rounds.map(({ itemUs }) => itemUs)).median,
     stallMs: Math.max(...rounds.map(({ stallMs }) => stallMs)),
+    itemBytes: rounds.at(-1)?.itemBytes,
   };
 }
 
 async function runRound(scenario: Scenario, size: number): Promise<LoadCost> {
   await using pair = await startPair(options);
-  const beganMs = await totalProcessorMs();
+  const emptyBytes = liveHeapBytes();
+  let itemBytes: number | undefined;
+  let beganMs = await totalProcessorMs();
   let sampledMs = processorMs();
   let stallMs = 0;
   const sampler = setInterval(() => {
     stallMs = Math.max(stallMs, processorMs() - sampledMs);
     sampledMs = processorMs();
   }, SAMPLE_MS);
-  await scenario.run(pair, size);
+  await scenario.run(pair, size, () => {
+    const pausedMs = processorMs();
+    itemBytes = (liveHeapBytes() - emptyBytes) / size;
+    // The forced garbage collection counts neither as cost nor as a stall.
+    const collectionMs = processorMs() - pausedMs;
+    beganMs += collectionMs;
+    sampledMs += collectionMs;
+  });
   await setTimeout(SAMPLE_MS);
   clearInterval(sampler);
-  return { itemUs: (((await totalProcessorMs()) - beganMs) * 1_000) / size, stallMs };
+  return { itemUs: (((await totalProcessorMs()) - beganMs) * 1_000) / size, stallMs, itemBytes };
+}
+
+function liveHeapBytes(): number {
+  ok(globalThis.gc);
+  globalThis.gc();
+  return process.memoryUsage().heapUsed;
 }
 
 /** Includes the time of Redis, which runs the lease scripts. */

@@ -72,6 +72,7 @@ export const ALLOWED: readonly Allowance[] = [
     ["randomUUID"],
     "an id that differs between clusters, and names none",
   ),
+  ...allow("src/addons/nats/queue-group.ts", ["randomBytes"], "a reply subject that no other probe has"),
   ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow(
     "test/unit/features/services/types.test.ts",

@@ -3,7 +3,7 @@ import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
 import { FEED_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import type { Fence } from "./fence.ts";
-import { QueueGroup } from "./queue-group.ts";
+import { PROBE_PREFIX, QueueGroup } from "./queue-group.ts";
 import { CHECK_MS } from "./round-trips.ts";
 import type { BridgeParts, Route, Subscriber } from "./subscriber.ts";
 
@@ -15,6 +15,7 @@ const HELD_MS = 15_000;
 const SETTLE_MS = 500;
 /** How long a reconnected node lets the others reconnect too, before it concludes that none of them reads. */
 const REJOIN_MS = 1_000;
+const PROBES_REFUSED = `If this node freezes or its machine is lost, its feed will lose messages until NATS disconnects it. To prevent that, let the bridge's NATS user publish and subscribe to "${PROBE_PREFIX}*".`;
 
 /** The metadata of a member of the feed's group. While its bridge is disconnected, a member has none of these. */
 type Role = "standby" | "claiming" | "reading";
@@ -23,6 +24,8 @@ type Role = "standby" | "claiming" | "reading";
 interface Seat {
   readonly generation?: number;
   readonly isHandingOver?: boolean;
+  /** True if its NATS permissions keep the reader from answering probes. */
+  readonly cannotAnswer?: boolean;
 }
 
 /** One node's part in choosing a feed's reader, and the queue group in which it reads. */
@@ -37,7 +40,7 @@ export class Election {
   #isConnected = true;
   #seated = new Set<Pid>();
   #reading: { readonly queue: QueueGroup; readonly fence: Fence } | undefined;
-  #lastReader: { readonly generation: number; readonly isLegacy: boolean } | undefined;
+  #lastReader: { readonly generation: number; readonly cannotAnswer: boolean } | undefined;
 
   constructor(parts: BridgeParts, subscriber: Subscriber, name: string, route: Route, newFence: () => Fence) {
     this.#parts = parts;
@@ -108,11 +111,12 @@ export class Election {
     const { signal } = subscriber.process;
     const last = this.#lastReader;
     const previous = new QueueGroup(this.#parts, this.#feedId, last?.generation ?? 0);
-    // A reader of 0.4.0 has no fence, so only a shared queue group prevents duplicates.
-    const mustShare = last?.isLegacy || [...this.#seats().values()].some((seat) => seat.isHandingOver);
+    // A reader that cannot answer, such as one of 0.4.0, may still be delivering, so only a shared queue group prevents duplicates.
+    const mustShare = last?.cannotAnswer || [...this.#seats().values()].some((seat) => seat.isHandingOver);
     if (!mustShare) await roundTrips.ping();
     const hasNoGap = roundTrips.watch();
-    const isSilent = !mustShare && (await previous.hasSilentReader(last !== undefined, signal));
+    const found = mustShare ? previous : await previous.probe();
+    const isSilent = found === "silent";
     // Silence says nothing about the reader if this node was deaf or frozen itself.
     if (!(await roundTrips.ping()) || (isSilent && !hasNoGap())) {
       await pause(clock, CHECK_MS, signal);
@@ -120,11 +124,17 @@ export class Election {
     }
     if (!subscriber.isOpen || !this.#isElected()) return;
     if (isSilent) previous.retire();
-    const [queue, fence] = [isSilent ? previous.next : previous, this.#newFence()];
+    const shared = found instanceof QueueGroup ? found : previous;
+    const [queue, fence] = [isSilent ? previous.next : shared, this.#newFence()];
     this.#reading = { queue, fence };
     this.#announce({ generation: queue.generation });
     await subscriber.subscribe([{ ...this.#route, queue: queue.name }], fence);
-    await subscriber.subscribeIfAllowed(queue.probeRoute(() => fence.shut()));
+    for (const route of queue.probeRoutes(() => fence.shut())) await subscriber.subscribeIfAllowed(route);
+    const cannotAnswer = subscriber.isOpen && (await queue.probe()) === "refused";
+    if (cannotAnswer && subscriber.isOpen) {
+      subscriber.log.warn({ subject: this.#route.subject }, PROBES_REFUSED);
+      this.#announce({ generation: queue.generation, cannotAnswer });
+    }
     this.#become("reading");
   }
 
@@ -163,7 +173,7 @@ export class Election {
   async #findSuccessor(queue: QueueGroup): Promise<boolean> {
     await pause(this.#parts.clock, REJOIN_MS, this.#subscriber.process.signal);
     const [result] = await Promise.all([queue.next.probe(), this.settle()]);
-    return result === "reading" || this.#isReplaced();
+    return result instanceof QueueGroup || this.#isReplaced();
   }
 
   #become(role: Role): void {
@@ -185,8 +195,9 @@ export class Election {
     // A shut fence means that the feed has moved on, though this node may not see its successor in a split.
     const successor = this.#reading?.fence.isShut ? this.#reading.queue.next.generation : -1;
     const generation = Math.max(this.#newestGeneration(), successor);
-    if (this.#hasLegacy("reading")) this.#lastReader = { generation: 0, isLegacy: true };
-    else if (generation >= 0) this.#lastReader = { generation, isLegacy: false };
+    const cannotAnswer = [...this.#seats().values()].some((seat) => seat.cannotAnswer);
+    if (this.#hasLegacy("reading")) this.#lastReader = { generation: 0, cannotAnswer: true };
+    else if (generation >= 0) this.#lastReader = { generation, cannotAnswer };
   }
 
   #isElected(): boolean {

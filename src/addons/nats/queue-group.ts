@@ -1,4 +1,4 @@
-import { pause } from "../../kernel/time/clock.ts";
+import { randomBytes } from "node:crypto";
 import { RECENT_MS } from "./round-trips.ts";
 import type { BridgeParts, Route } from "./subscriber.ts";
 
@@ -6,7 +6,7 @@ import type { BridgeParts, Route } from "./subscriber.ts";
 export const PROBE_PREFIX = "_INBOX.rollcall-feed.";
 /** Longer than `RECENT_MS`, so a reader that has not answered by then has stopped delivering. */
 const PROBE_MS = RECENT_MS + 500;
-const READING = "reading";
+const READING = /^reading (\d{1,9})$/;
 const RETIRED = "retired";
 
 /** One generation of a feed's NATS queue group. Its readers answer probes on the bridge's connection, which works in a split too. */
@@ -30,23 +30,20 @@ export class QueueGroup {
     return new QueueGroup(this.#parts, this.#feedId, this.generation + 1);
   }
 
-  async probe(): Promise<"reading" | "empty" | "silent" | "refused"> {
+  /** Resolves with the queue group of the reader that answers, if one does. */
+  async probe(): Promise<QueueGroup | "empty" | "silent" | "refused"> {
     try {
-      const options = { timeout: PROBE_MS, noMux: true };
-      const reply = await this.#parts.connection.request(this.#subject, "", options);
-      return reply.string() === READING ? "reading" : "silent";
+      // With the reply under the same prefix, a user that may probe may also answer, whatever its `inboxPrefix`.
+      const reply = PROBE_PREFIX + randomBytes(16).toString("hex");
+      const options = { timeout: PROBE_MS, noMux: true, reply };
+      const answer = READING.exec(
+        (await this.#parts.connection.request(this.#subject, "", options)).string(),
+      );
+      return answer === null ? "silent" : new QueueGroup(this.#parts, this.#feedId, Number(answer[1]));
     } catch (error) {
       if (/permission/i.test(String(error))) return "refused";
       return /\b503$|no responders/i.test(String(error)) ? "empty" : "silent";
     }
-  }
-
-  /** True if a subscriber does not answer. If NATS forbids the probe, a reader that left without a handover counts as one. */
-  async hasSilentReader(hadReader: boolean, signal: AbortSignal): Promise<boolean> {
-    const result = await this.probe();
-    if (result !== "refused" || !hadReader) return result === "silent";
-    await pause(this.#parts.clock, PROBE_MS, signal);
-    return true;
   }
 
   /** A frozen reader finds this notice when it thaws, even if its successor has gone by then. */
@@ -54,14 +51,17 @@ export class QueueGroup {
     this.#parts.connection.publish(this.#subject, RETIRED);
   }
 
-  probeRoute(onRetired: () => void): Route {
+  /** Every reader also answers for generation 0, because a node that starts during a split knows no other. */
+  probeRoutes(onRetired: () => void): Route[] {
     const { connection } = this.#parts;
-    return {
-      subject: this.#subject,
-      handle(message) {
-        if (message.string() === RETIRED) onRetired();
-        else if (!connection.isClosed() && !connection.isDraining()) message.respond(READING);
+    return [...new Set([this.#subject, PROBE_PREFIX + this.#feedId])].map((subject) => ({
+      subject,
+      handle: (message) => {
+        if (message.string() === RETIRED) {
+          if (subject === this.#subject) onRetired();
+        } else if (!connection.isClosed() && !connection.isDraining())
+          message.respond(`reading ${this.generation}`);
       },
-    };
+    }));
   }
 }

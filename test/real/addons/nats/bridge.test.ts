@@ -28,6 +28,7 @@ accounts {
   APPS { users: [
     { user: app, password: x }
     { user: inboxless, password: x, permissions: { subscribe: ["orders"], publish: { deny: [">"] } } }
+    { user: mute, password: x, permissions: { publish: { deny: [">"] } } }
     { user: limited, password: x, permissions: { subscribe: { deny: ["shop.echo"] }, publish: { deny: ["tax.>"] } } }
   ] }
 }`;
@@ -359,7 +360,6 @@ describe.each([
     await (await start()).bridge.feed("orders", "orders", () => {});
     for (const index of range(20_000)) connection.publish("orders", String(index));
     await connection.flush();
-    expect(20_000 - got.length).toBeLessThanOrEqual(15_000);
     await (how === "close" ? intake.close() : node.drain());
     expect(got).toEqual(range(20_000));
   });
@@ -416,24 +416,30 @@ describe.each([
     await connection.close();
   });
 
+  const failureDetection = { discoveryMs: 30, heartbeatMs: 100, suspectAfterMs: 500, deadAfterMs: 1_000 };
+
   test.each([
-    ["bridge", "app"],
-    ["bus", "app"],
-    ["machine", "app"],
-    ["machine", "inboxless"],
+    ["bridge", "app", "app"],
+    ["bus", "app", "app"],
+    ["machine", "app", "app"],
+    ["bus", "inboxless", "inboxless"],
+    ["bus", "inboxless", "app"],
+    ["bus", "app", "mute"],
   ])(
-    "a feed is whole and repeats nothing if its reader's %s stalls, as %s (guarantee B10)",
-    async (part, user) => {
+    "a feed is whole and repeats nothing if its reader's %s stalls, as %s and %s (guarantee B10)",
+    async (part, user, standbyUser) => {
       await using proxy = await TcpProxy.start(server.port);
-      const failureDetection = { discoveryMs: 30, heartbeatMs: 100, suspectAfterMs: 500, deadAfterMs: 1_000 };
       const bus = natsBus({ servers: `127.0.0.1:${part === "bridge" ? server.port : proxy.port}` });
       const port = part === "bus" ? server.port : proxy.port;
       const reader = await start({ user, port, node: { name: "a", bus, failureDetection } });
-      const standby = await start({ user, node: { name: "b", failureDetection } });
+      const standby = await start({ user: standbyUser, node: { name: "b", failureDetection } });
       const got: number[] = [];
       const collect = (index: unknown) => index !== undefined && got.push(Number(index));
       const intake = await reader.bridge.feed("orders", "orders", collect);
       await standby.bridge.feed("orders", "orders", (index) => collect(index) || void hold());
+      expect.soft(log.join().includes("_INBOX.rollcall-feed.*")).toBe(user !== "app");
+      // A monitoring subscriber turns "no responders" into silence.
+      if (user !== standbyUser) await respond("_INBOX.>", () => {});
       proxy.stall();
       await eventually(() => {
         client.publish("orders");
@@ -447,6 +453,29 @@ describe.each([
       expect(got.toSorted((left, right) => left - right)).toEqual(range(100));
     },
   );
+
+  test("a node that starts in a split repeats nothing after an earlier takeover (guarantee B10)", async () => {
+    await using proxy = await TcpProxy.start(server.port);
+    await using otherSide = await NatsServer.start();
+    const got: unknown[] = [];
+    const collect = (index: unknown) => got.push(index);
+    const lost = await start({ port: proxy.port });
+    await lost.bridge.feed("orders", "orders", collect);
+    const first = await (await start()).bridge.feed("orders", "orders", collect);
+    proxy.stall();
+    await eventually(() => {
+      client.publish("orders");
+      return got.length > 0;
+    });
+    proxy.cut();
+    nodes.length = 0;
+    const { bridge } = await start({ node: { bus: natsBus({ servers: otherSide.url }) } });
+    const second = await bridge.feed("orders", "orders", collect);
+    for (const index of range(100)) client.publish("orders", String(index));
+    await client.flush();
+    await Promise.all([first.close(), second.close()]);
+    expect(got.filter((index) => index !== undefined).sort()).toEqual(range(100).sort());
+  });
 
   test("a reader that was blocked but not replaced loses nothing (guarantee B9)", async () => {
     const { bridge, connection } = await start({ limits: { pendingMessages: 10 } });

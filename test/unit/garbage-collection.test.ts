@@ -15,6 +15,7 @@ import {
   createPubSub,
   defineObject,
   defineService,
+  type KeyedRole,
   keepNewest,
   type Process,
   type Resolver,
@@ -257,6 +258,28 @@ describe.each([false, true])("with strict: %s", (strict) => {
         await node.settled();
       }
     }));
+
+  test.each(["loses its key", "fails", "is left"])("a family's job that %s is freed", (end) =>
+    expectFreed(async ({ a, b, keep, sim, track }) => {
+      const keys = new Set(["x", "y"]);
+      const failures: (() => void)[] = [];
+      let runs = 0;
+      const start = ({ fail }: KeyedRole<unknown>) => {
+        if (++runs > 2) return undefined;
+        failures.push(() => fail(new Error("closed")));
+        return { handle: track("handler", () => 1) };
+      };
+      const families = [a, b].map((node) => node.singletons("feed", start, { keys, strict }));
+      await families[0]?.refresh();
+      for (const key of keys)
+        await a.call(strict ? { strictName: `feed:${key}` } : { name: `feed:${key}` }, 1, LONG);
+      for (const fail of failures.splice(0)) if (end === "fails") fail();
+      if (end === "loses its key") keys.clear();
+      for (const family of families)
+        await (end === "is left" ? track("family", family).leave() : keep(family).refresh());
+      await sim.sleep(SETTLE_MS);
+    }),
+  );
 
   test.each(["is idle", "loses its host"])("an object that %s is freed", (end) =>
     expectFreed(async ({ a, b, keep, sim, track }) => {

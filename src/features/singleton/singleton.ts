@@ -177,36 +177,40 @@ export class Candidate<T> implements Singleton {
     const isOfFamily = this.#status.family !== undefined;
     counts.singletons += 1;
     await pause(clock, isOfFamily ? 0 : this.#rank() * RANK_DELAY_MS, signal);
-    while (!signal.aborted) {
-      let role: SingletonRun<T> | undefined;
-      try {
-        const stopping = new AbortController();
-        role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, () =>
-          abortInEmptyContext(stopping),
-        );
-        await this.#acquireAndRun(role, stopping);
-        this.#failures = 0;
-      } catch (error) {
-        // A draining node gets no names. It stays listed until it is replaced, so that the holder and the senders keep waiting.
-        if (isOfFamily && error instanceof BusClosedError && this.#core.drainDeadline.isSet)
-          await untilAborted(signal);
-        // These errors are how a wait for the name ends when this node leaves.
-        if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) break;
-        const failure = role?.failure ?? { error };
-        // All jobs of a family may fail at once.
-        const log = isOfFamily ? this.#context.log : this.#core.logger;
-        log.warn(
-          { singleton: this.#name, ...failure },
-          role?.failure === undefined ? FAILED_WARNING : RUN_FAILED_WARNING,
-        );
-        await this.#backOff(failure.error);
-      }
-    }
+    while (!signal.aborted) await this.#attempt(isOfFamily);
     // After a failed `start`, this candidate still has the state that it received.
     if (this.#handover.hasState && !this.#member.signal.aborted) await this.#handover.awaitSuccessor();
     await this.#messagesReturned;
     counts.singletons -= 1;
     this.#member.exit();
+  }
+
+  /** One run and its backoff. Inside the loop's own function, a failed run would stay in memory throughout the next one. */
+  async #attempt(isOfFamily: boolean): Promise<void> {
+    const { signal } = this.#leaving;
+    let role: SingletonRun<T> | undefined;
+    try {
+      const stopping = new AbortController();
+      role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, () =>
+        abortInEmptyContext(stopping),
+      );
+      await this.#acquireAndRun(role, stopping);
+      this.#failures = 0;
+    } catch (error) {
+      // A draining node gets no names. It stays listed until it is replaced, so that the holder and the senders keep waiting.
+      if (isOfFamily && error instanceof BusClosedError && this.#core.drainDeadline.isSet)
+        await untilAborted(signal);
+      // These errors are how a wait for the name ends when this node leaves.
+      if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) return;
+      const failure = role?.failure ?? { error };
+      // All jobs of a family may fail at once.
+      const log = isOfFamily ? this.#context.log : this.#core.logger;
+      log.warn(
+        { singleton: this.#name, ...failure },
+        role?.failure === undefined ? FAILED_WARNING : RUN_FAILED_WARNING,
+      );
+      await this.#backOff(failure.error);
+    }
   }
 
   async #backOff(error: unknown): Promise<void> {

@@ -269,10 +269,16 @@ export class JobPlacement {
     const usable = [...loads.values()].filter(
       ({ host }) => host.state === "usable" && host.avoidUntilMs <= nowMs,
     );
-    const mean = usable.reduce((sum, { all }) => sum + all, 0) / usable.length;
-    const free = usable.filter(({ host }) => !moving.has(host));
-    const sources = free.filter(({ settled }) => settled > mean).sort((a, b) => b.settled - a.settled);
-    const targets = free.filter(({ all }) => all < mean).sort((a, b) => a.all - b.all);
+    const total = usable.reduce((sum, { all }) => sum + all, 0);
+    // The fullest hosts keep the remainder, which takes the fewest moves.
+    const free = usable
+      .sort((a, b) => a.all - b.all)
+      .map((load, rank) => ({ ...load, share: Math.floor((total + rank) / usable.length) }))
+      .filter(({ host }) => !moving.has(host));
+    const sources = free
+      .filter(({ settled, share }) => settled > share)
+      .sort((a, b) => b.settled - a.settled);
+    const targets = free.filter(({ all, share }) => all < share);
     for (const [index, source] of sources.entries()) {
       const target = targets[index];
       if (target !== undefined && source.settled - target.all > 1)

@@ -1,0 +1,220 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  type CandidateView,
+  type HostView,
+  JobPlacement,
+  type Order,
+} from "../../../../../src/features/singleton/family/placement.ts";
+
+const REBALANCE_AFTER_MS = 30_000;
+const MAX_STEPS = 1_000;
+
+const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b, 0);
+const spread = (counts: readonly number[]): number => Math.max(...counts) - Math.min(...counts);
+
+/** Hosts that obey a planner. A key's oldest candidate runs its job. */
+class Model {
+  readonly hosts = new Map<string, HostView["state"]>();
+  readonly candidates = new Map<string, string[]>();
+  readonly obeyed: Order[] = [];
+  keys = new Set<string>();
+  /** The keys whose `start` never returns. */
+  readonly hanging = new Set<string>();
+  visits = 0;
+  #placement: JobPlacement | undefined;
+  #nowMs = 0;
+  #nextId = 0;
+  readonly #options: { strict: boolean; rebalanceAfterMs: number };
+
+  /** @param counts how many jobs each host runs already */
+  constructor(counts: readonly number[], rebalanceAfterMs = REBALANCE_AFTER_MS, strict = false) {
+    this.#options = { strict, rebalanceAfterMs };
+    for (const count of counts) {
+      const host = this.addHost();
+      for (let index = 0; index < count; index += 1) this.candidates.set(this.addKey(), [host]);
+    }
+  }
+
+  get counts(): number[] {
+    return [...this.hosts.keys()].map((id) => this.keysOn(id).length);
+  }
+
+  get addedKeys(): string[] {
+    return this.obeyed.flatMap(({ key, kind }) => (kind === "add" ? key : [])).sort();
+  }
+
+  keysOn(id: string): string[] {
+    return [...this.keys].filter((key) => this.hostsOf(key)[0] === id).sort();
+  }
+
+  hostsOf(key: string): string[] {
+    return this.candidates.get(key)?.filter((id) => this.hosts.has(id)) ?? [];
+  }
+
+  addHost(): string {
+    this.hosts.set(`h${this.#nextId}`, "usable");
+    return `h${this.#nextId++}`;
+  }
+
+  addKey(): string {
+    this.keys.add(`k${this.#nextId}`);
+    return `k${this.#nextId++}`;
+  }
+
+  replacePlanner(): void {
+    this.#placement = undefined;
+  }
+
+  /** Returns when the next step is due. */
+  step(losesOrders = false): number {
+    this.#placement ??= new JobPlacement({ ...this.#options, candidatesOf: (key) => this.#viewsOf(key) });
+    const placement = this.#placement;
+    const views = Array.from(this.hosts, ([id, state]) => ({ id, node: id, state }));
+    placement.setKeys(new Set(this.keys), this.#nowMs);
+    if (placement.setHosts(views, this.#nowMs))
+      for (const key of this.candidates.keys()) placement.touch(key, this.#nowMs);
+    const { dueAtMs, orders } = placement.step(this.#nowMs);
+    for (const order of orders) {
+      if (!losesOrders) this.#obey(order);
+      placement.answered(order);
+      placement.touch(order.key, this.#nowMs);
+    }
+    return dueAtMs;
+  }
+
+  /** Steps only when the planner asks for it. */
+  run(forMs = Number.MAX_VALUE, afterStep = (): void => {}): this {
+    const endsAtMs = this.#nowMs + forMs;
+    for (let steps = 0; steps < MAX_STEPS; steps += 1) {
+      const dueAtMs = this.step();
+      afterStep();
+      if (dueAtMs >= endsAtMs) return this;
+      this.#nowMs = dueAtMs;
+    }
+    throw new Error("The plan never settles.");
+  }
+
+  #obey(order: Order): void {
+    const { host, key, kind } = order;
+    const others = this.hostsOf(key).filter((id) => id !== host);
+    expect(this.keys.has(key)).toBe(kind !== "remove");
+    if (kind === "release") expect(others).not.toEqual([]);
+    if (kind === "add") expect(this.hosts.get(host)).toMatch(/usable|impaired/);
+    this.candidates.set(key, kind === "add" ? [...others, host] : others);
+    this.obeyed.push(order);
+  }
+
+  #viewsOf(key: string): CandidateView[] {
+    const phase = this.hanging.has(key) ? "starting" : "running";
+    this.visits += 1;
+    return this.hostsOf(key).map((host, index) => ({
+      host,
+      phase: index > 0 ? "waiting" : phase,
+      failures: 0,
+    }));
+  }
+}
+
+const anyCounts = fc.array(fc.nat(12), { minLength: 2, maxLength: 7 });
+
+test("a new key goes to a host with the fewest jobs", () =>
+  fc.assert(
+    fc.property(anyCounts, (counts) => {
+      const model = new Model(counts, Number.POSITIVE_INFINITY);
+      const key = model.addKey();
+      expect(model.run().addedKeys).toEqual([key]);
+      expect(model.keysOn(model.hostsOf(key).join())).toHaveLength(Math.min(...counts) + 1);
+    }),
+  ));
+
+test("balancing waits, and then makes the fewest moves, one at a time for each host", () =>
+  fc.assert(
+    fc.property(anyCounts, (counts) => {
+      const model = new Model(counts);
+      expect(model.run(REBALANCE_AFTER_MS).obeyed).toEqual([]);
+      model.run(undefined, () => {
+        const moving = [...model.candidates.values()].filter(({ length }) => length > 1).flat();
+        expect(new Set(moving).size).toBe(moving.length);
+      });
+      const surpluses = [...counts]
+        .sort((a, b) => a - b)
+        .map((count, rank) => Math.max(0, count - Math.floor((sum(counts) + rank) / counts.length)));
+      expect(spread(model.counts)).toBeLessThanOrEqual(1);
+      expect(model.addedKeys).toHaveLength(sum(surpluses));
+    }),
+  ));
+
+test("only a dead host's jobs move, and the counts stay even", () =>
+  fc.assert(
+    fc.property(anyCounts, (counts) => {
+      const model = new Model(new Model(counts).run().counts).run();
+      const orphans = model.keysOn("h0");
+      model.hosts.delete("h0");
+      model.step();
+      expect(model.addedKeys).toEqual(orphans);
+      expect(spread(model.counts)).toBeLessThanOrEqual(1);
+      expect(model.run().addedKeys).toEqual(orphans);
+    }),
+  ));
+
+test("a rolling deploy of a balanced cluster moves each job once, in any order", () =>
+  fc.assert(
+    fc.property(anyCounts, fc.nat(), (counts, choice) => {
+      const model = new Model(new Model(counts).run().counts).run();
+      for (const old = [...model.hosts.keys()]; old.length > 0; ) {
+        const [id = ""] = old.splice(choice % old.length, 1);
+        model.addHost();
+        model.hosts.set(id, "leaving");
+        model.replacePlanner();
+        expect(model.run(REBALANCE_AFTER_MS).keysOn(id)).toEqual([]);
+        model.hosts.delete(id);
+      }
+      expect(model.run().addedKeys).toEqual([...model.keys].sort());
+    }),
+  ));
+
+test("a start that hangs does not keep the other jobs from being balanced", () =>
+  fc.assert(
+    fc.property(anyCounts, (counts) => {
+      const model = new Model(counts);
+      const key = model.addKey();
+      model.hanging.add(key);
+      model.run(3 * REBALANCE_AFTER_MS).keys.delete(key);
+      expect(spread(model.counts)).toBeLessThanOrEqual(1);
+    }),
+    { numRuns: 20 },
+  ));
+
+const EVENTS = {
+  join: (model) => model.addHost(),
+  kill: (model, host) => model.hosts.delete(host),
+  leave: (model, host) => model.hosts.set(host, "leaving"),
+  suspect: (model, host) => model.hosts.set(host, "impaired"),
+  addKey: (model) => model.addKey(),
+  removeKeys: (model, host) => model.keysOn(host).map((key) => model.keys.delete(key)),
+  replacePlanner: (model) => model.replacePlanner(),
+  wait: (model) => model.run(1_100),
+} satisfies Record<string, (model: Model, host: string) => unknown>;
+const anyEvents = fc.array(
+  fc.tuple(fc.constantFrom(...(Object.keys(EVENTS) as (keyof typeof EVENTS)[])), fc.nat(), fc.boolean()),
+);
+
+test("after any events and lost orders, each listed key has one candidate, and the planner is idle", () =>
+  fc.assert(
+    fc.property(anyCounts, anyEvents, fc.boolean(), (counts, events, strict) => {
+      const model = new Model(counts, 0, strict);
+      for (const [event, choice, losesOrders] of events) {
+        EVENTS[event](model, [...model.hosts.keys()][choice % model.hosts.size] ?? model.addHost());
+        model.step(losesOrders);
+      }
+      model.addHost();
+      for (const [id, state] of model.hosts) if (state === "impaired") model.hosts.set(id, "usable");
+      const { visits } = model.run();
+      expect([model.step(), model.visits]).toEqual([Number.POSITIVE_INFINITY, visits]);
+      for (const [id, state] of model.hosts) if (state === "leaving") model.hosts.delete(id);
+      for (const key of [...model.keys, ...model.candidates.keys()])
+        expect(model.hostsOf(key)).toHaveLength(Number(model.keys.has(key)));
+      expect(spread(model.counts)).toBeLessThanOrEqual(1);
+    }),
+  ));

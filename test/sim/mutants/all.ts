@@ -3,6 +3,7 @@ import { CALLBACKS } from "./callbacks.ts";
 import { CHANNELS } from "./channels.ts";
 import { CLASHES } from "./clashes.ts";
 import { DETECTION } from "./detection.ts";
+import { FAMILIES } from "./families.ts";
 import { GROUPS } from "./groups.ts";
 import { LEASES } from "./leases.ts";
 import { MONITORS } from "./monitors.ts";
@@ -56,5 +57,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANNELS,
   ...SERVICES,
   ...MOVES,
+  ...FAMILIES,
   ...RECOVERY,
 ];

@@ -21,6 +21,7 @@ export const OBJECTS_WORKLOAD = "objects";
 export const CHANNELS_WORKLOAD = "channels";
 export const SERVICES_WORKLOAD = "services";
 export const MOVES_WORKLOAD = "moves";
+export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
 export const SIMULATION_WORKLOADS = [
   CLUSTER_WORKLOAD,
@@ -29,6 +30,7 @@ export const SIMULATION_WORKLOADS = [
   CHANNELS_WORKLOAD,
   SERVICES_WORKLOAD,
   MOVES_WORKLOAD,
+  FAMILIES_WORKLOAD,
   RECOVERY_WORKLOAD,
 ] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */

@@ -13,6 +13,14 @@ import { generateObjectTestPlan } from "../durable-objects/generate.ts";
 import { type ObjectTestPlan, parseObjectTestPlan } from "../durable-objects/plan.ts";
 import { runObjectTestPlan } from "../durable-objects/run.ts";
 import { OBJECT_PLAN_SHRINK_STEPS } from "../durable-objects/shrink-steps.ts";
+import { REQUIRED_FAMILY_COVERAGE_POINTS } from "../families/invariants.ts";
+import {
+  FAMILY_SHRINK_STEPS,
+  type FamilyTestPlan,
+  generateFamilyTestPlan,
+  parseFamilyTestPlan,
+} from "../families/plan.ts";
+import { runFamilyTestPlan } from "../families/run.ts";
 import {
   REQUIRED_NODE_COVERAGE_POINTS,
   REQUIRED_TOPIC_COVERAGE_POINTS,
@@ -65,6 +73,7 @@ export type SimulatorName =
   | "channels"
   | "services"
   | "moves"
+  | "families"
   | "recovery";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
@@ -86,6 +95,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly services: Simulator<ServiceTestPlan>;
   /** Sends and calls to a singleton or strict name that changes its holder, on whole nodes. */
   readonly moves: Simulator<MoveTestPlan>;
+  /** Whole nodes that share a family of singletons. */
+  readonly families: Simulator<FamilyTestPlan>;
   /** A steady load on a contended name and strict name, on whole nodes. */
   readonly recovery: Simulator<RecoveryTestPlan>;
 }
@@ -188,6 +199,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_MOVE_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 300,
   },
+  families: {
+    name: "families",
+    cliArguments: ["--workload", "families"],
+    runPlan: runFamilyTestPlan,
+    generatePlan: generateFamilyTestPlan,
+    parsePlan: parseFamilyTestPlan,
+    shrinkSteps: FAMILY_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_FAMILY_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 300,
+  },
   recovery: {
     name: "recovery",
     cliArguments: ["--workload", "recovery"],
@@ -208,6 +230,7 @@ export function callWithNamedSimulator<T>(
 ): T {
   if (name === "recovery") return use(SIMULATORS.recovery);
   if (name === "moves") return use(SIMULATORS.moves);
+  if (name === "families") return use(SIMULATORS.families);
   if (name === "services") return use(SIMULATORS.services);
   if (name === "channels") return use(SIMULATORS.channels);
   if (name === "objects") return use(SIMULATORS.objects);

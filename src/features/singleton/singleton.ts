@@ -56,7 +56,7 @@ export interface CandidateContext {
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
   runsServiceMethod(): boolean;
-  /** Resolves for one caller after the other, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
+  /** Resolves for a few callers at a time, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
   nextTurn(): Promise<void>;
   untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void>;
 }

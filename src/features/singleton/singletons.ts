@@ -17,6 +17,8 @@ import type { Singleton, SingletonOptions, SingletonRole, Started } from "./type
 const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
 /** A deploy may move thousands of jobs. Each kind of change is logged this many times a minute. */
 const LINES_PER_MINUTE = 20;
+/** This many jobs begin to leave together. One by one, a busy node would need a turn of the event loop and a frame for each. */
+const JOBS_PER_TURN = 8;
 
 type AnyCandidate = Pick<Candidate<unknown>, "leave" | "takesCalls">;
 
@@ -27,6 +29,7 @@ export class Singletons {
   readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
   readonly #families = new Map<SingletonFamily, { readonly family: string; readonly start: object }>();
   readonly #parts: NodeParts;
+  #turns = 0;
   #lastTurn = Promise.resolve();
 
   constructor(node: ClusterNode, parts: NodeParts, runsServiceMethod: () => boolean) {
@@ -39,7 +42,8 @@ export class Singletons {
       receiver: messaging.receiver,
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {
-        this.#lastTurn = this.#lastTurn.then(() => core.runQueue.runOrWait(() => {}));
+        if (this.#turns++ % JOBS_PER_TURN === 0)
+          this.#lastTurn = this.#lastTurn.then(() => core.runQueue.runOrWait(() => {}));
         return this.#lastTurn;
       },
       untilRunning: (name, strict, options) => {

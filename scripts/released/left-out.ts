@@ -13,6 +13,7 @@ const FILES: Readonly<Record<string, readonly string[]>> = {
   "they test the benchmarks": ["real/tools/bench", "unit/bench/"],
   "they test the simulator's own checks, or patch the release's source text": ["unit/sim/"],
   "they compare dist/ with build/, which here also has the release's modules": ["real/package/bundle."],
+  "they draw seeds from a hash of the source, for the release's checkers": ["sim/fresh."],
   "they install Next.js": ["next/"],
 };
 

@@ -14,6 +14,7 @@ import {
 } from "./application-report.ts";
 import { summarize } from "./call-reports.ts";
 import type { ClusterNode } from "./cluster-node.ts";
+import { familiesOf } from "./family-overview.ts";
 import { singletonsOf, unhostedTypes } from "./overview.ts";
 import { type Collected, ReportCollector } from "./report-collector.ts";
 import { askNode } from "./running-node.ts";
@@ -59,6 +60,7 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
       objects: objectTypesIn(node, groups, reports),
       unanswered: unansweredIn(reports),
       singletons: singletonsOf(node).slice(0, MAX_ROWS),
+      families: familiesOf(node).slice(0, MAX_ROWS),
       clients: (["channels", "socket.io"] as const).flatMap((kind) => clientsIn(kind, reports)),
       nodes: Array.from(reports, ([id, { latest, status }]) => ({
         node: id,

@@ -148,14 +148,14 @@ export async function callsOfType(node: ClusterNode, type: string): Promise<Type
   };
 }
 
-/** Returns all singletons, sorted by name. */
+/** Returns the singletons that belong to no family, sorted by name. */
 export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly SingletonView[] {
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];
-    const members = [...groups.members<Partial<CandidateStatus> | undefined>(group)].sort((one, other) =>
-      compareText(one.node, other.node),
-    );
+    const shared = groups.sharedMembers<Partial<CandidateStatus> | undefined>(group);
+    if (shared.some(({ meta }) => meta?.family !== undefined)) return [];
+    const members = [...shared].sort((one, other) => compareText(one.node, other.node));
     return {
       name,
       strict: members.some(({ meta }) => meta?.strict === true),

@@ -173,3 +173,7 @@ export function withFilter<const O extends object>(options: O, filter: MessageFi
 export function filterOf(options: object): MessageFilter | undefined {
   return FILTER in options ? (options[FILTER] as MessageFilter) : undefined;
 }
+
+/** The groups of a singleton's candidates, and of the hosts of a family of singletons. */
+export const SINGLETON_GROUP_PREFIX = "singleton:";
+export const FAMILY_GROUP_PREFIX = "singletons:";

@@ -251,6 +251,24 @@ export const singletonView = z
       .openapi({ description: "Why it failed to start or stop on a node. Cleared once it succeeds" }),
   })
   .openapi("Singleton");
+export const familyViews = z
+  .array(
+    z
+      .object({
+        name: z.string().openapi({ example: "feed" }),
+        strict: z.boolean(),
+        jobs: z.number().openapi({ description: "Keys that are assigned to a node, running or not" }),
+        nodes: z.array(z.object({ node, running: z.number() })).readonly(),
+        failingCount: z.number().openapi({ description: "Jobs that have failed and do not run" }),
+        failing: z
+          .array(z.object({ key: z.string(), node, reason: z.string() }))
+          .readonly()
+          .openapi({ description: "Up to five of them" }),
+      })
+      .openapi("SingletonFamily"),
+  )
+  .readonly()
+  .optional();
 const reason = z.looseObject({ kind: z.string() }).openapi({ example: { kind: "normal" } });
 const eventSchema = <K extends string, S extends z.ZodRawShape>(kind: K, shape: S) =>
   z.object({

@@ -1,4 +1,5 @@
 import { createColors } from "picocolors";
+import { familiesOf } from "../../api/inside.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import {
@@ -145,6 +146,7 @@ class ClusterSampler {
       names: scope.names.count(),
       groups: groups.length,
       members: groups.reduce((sum, group) => sum + scope.groups.count(group), 0),
+      families: familiesOf(node),
       perSecond: this.#rates(),
       events: this.#events,
     };

@@ -1,4 +1,4 @@
-import { busOf, objectTypesOf, singletonsOf } from "../../api/inside.ts";
+import { busOf, familiesOf, objectTypesOf, singletonsOf } from "../../api/inside.ts";
 import { type ClusterNode, startNode } from "../../index.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { pause } from "../../kernel/time/clock.ts";
@@ -72,6 +72,7 @@ export async function checkCluster(
       ...checkDroppedFrames(frames.dropped, cluster["stampsRefused"] ?? 0),
       ...(withLeases ? [checkLeaseQuorum(reach)] : []),
       ...checkSingletons(node),
+      ...checkFamilies(node),
       ...checkObjects(await objectTypesOf(node, { checkStores: true }), leaseTtlOf(environment)),
       ...(await topics.finish()),
     );
@@ -120,6 +121,18 @@ function checkSingletons(node: ClusterNode): readonly Finding[] {
       "singletons",
       `No node can start the singleton ${JSON.stringify(name)}: ${failures[0]?.reason}`,
       SINGLETON_REMEDY,
+    );
+  });
+}
+
+/** Reports each family once. Failing jobs are only a warning, unless all of them fail. */
+function checkFamilies(node: ClusterNode): readonly Finding[] {
+  return familiesOf(node).flatMap(({ failing: [first], failingCount, jobs, name }) => {
+    if (first === undefined) return [];
+    return (failingCount === jobs ? fail : warn)(
+      "singletons",
+      `${failingCount} of ${jobs} jobs of the family ${JSON.stringify(name)} failed, such as ${JSON.stringify(first.key)}: ${first.reason}`,
+      "Correct the cause, or remove these keys from the list. The nodes keep trying.",
     );
   });
 }

@@ -1,4 +1,6 @@
+import type { familiesOf } from "../../api/inside.ts";
 import type { NodeView } from "../../index.ts";
+import { escapeText } from "../format-values.ts";
 import { tableLines } from "../output.ts";
 
 /** What `top` shows. */
@@ -13,6 +15,7 @@ export interface Snapshot {
   readonly names: number;
   readonly groups: number;
   readonly members: number;
+  readonly families?: ReturnType<typeof familiesOf>;
   /** Rates since the previous snapshot. Undefined in the first snapshot. */
   readonly perSecond: Rates | undefined;
   /** Recent events, oldest first. */
@@ -33,18 +36,23 @@ export interface Line {
 
 /** Maximum rows for events. The remaining rows are used for nodes. */
 const EVENT_ROWS = 10;
+/** The share of the rows that families may take. */
+const FAMILY_SHARE = 1 / 4;
 /** Rows taken by the title, the counts, and the two headings with a blank line above each. */
 const OTHER_ROWS = 6;
 
 /** Renders a snapshot as lines that fit the terminal's width and height. */
 export function renderSnapshot(snapshot: Snapshot, size: { columns: number; rows: number }): readonly Line[] {
-  const events = snapshot.events.slice(-Math.max(1, Math.min(EVENT_ROWS, size.rows - OTHER_ROWS - 3)));
-  const nodeRows = Math.max(1, size.rows - OTHER_ROWS - events.length);
+  const families = familyLines(snapshot, Math.floor(size.rows * FAMILY_SHARE));
+  const room = size.rows - OTHER_ROWS - families.length;
+  const events = snapshot.events.slice(-Math.max(1, Math.min(EVENT_ROWS, room - 3)));
+  const nodeRows = Math.max(1, room - events.length);
   const lines: Line[] = [
     { text: titleOf(snapshot), style: "heading" },
     { text: countsOf(snapshot), style: "plain" },
     { text: "", style: "plain" },
     ...nodeLines(snapshot, nodeRows),
+    ...families,
   ];
   if (events.length > 0) {
     lines.push({ text: "", style: "plain" }, { text: "LAST EVENTS", style: "heading" });
@@ -87,6 +95,26 @@ function nodeLines({ nodes }: Snapshot, room: number): readonly Line[] {
     ...(visibleNodes.length < nodes.length
       ? [{ text: `… and ${nodes.length - visibleNodes.length} more`, style: "plain" } as const]
       : []),
+  ];
+}
+
+function familyLines({ families = [], nodes }: Snapshot, room: number): readonly Line[] {
+  if (families.length === 0) return [];
+  const names = new Map(nodes.map(({ id, name }) => [id, name]));
+  const shown = [...families].sort((a, b) => b.failingCount - a.failingCount).slice(0, room);
+  const rows = shown.map((family) => [
+    escapeText(family.name),
+    String(family.jobs),
+    String(family.failingCount),
+    family.nodes.map(({ node, running }) => `${running} on ${names.get(node) ?? node}`).join(", "),
+    family.failing.map(({ key }) => escapeText(key)).join(", "),
+  ]);
+  const title = families.length > room ? `FAMILY (${room} of ${families.length})` : "FAMILY";
+  const [heading = "", ...texts] = tableLines([title, "JOBS", "FAILING", "RUNNING", "FAILING KEYS"], rows);
+  return [
+    { text: "", style: "plain" },
+    { text: heading, style: "heading" },
+    ...texts.map((text, index): Line => ({ text, style: shown[index]?.failingCount ? "warning" : "plain" })),
   ];
 }
 

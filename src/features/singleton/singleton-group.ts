@@ -3,6 +3,7 @@ import type { ClusterNode } from "../../api/cluster-node.ts";
 import { BusClosedError, InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { Pid } from "../../kernel/ids.ts";
+import { SINGLETON_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { isText } from "../../kernel/validation/text.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
@@ -47,7 +48,7 @@ export function isAvailable({ available, failed }: CandidateStatus): boolean {
 }
 
 /** The candidates for a singleton are members of a group, named with this prefix and the singleton's name. */
-export const GROUP_PREFIX = "singleton:";
+export const GROUP_PREFIX = SINGLETON_GROUP_PREFIX;
 
 /** This many four-byte characters fit into a group name together with the prefix and a hash. */
 export const MAX_NAME_CHARS = 100;

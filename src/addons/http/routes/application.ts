@@ -2,7 +2,7 @@ import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { count, latency, strings } from "../reports.ts";
-import { singletonView } from "../schemas.ts";
+import { familyViews, singletonView } from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
 
 const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
@@ -76,6 +76,7 @@ export const applicationView = z.object({
     errors: counter("Calls that failed with this code"),
   }),
   singletons: z.array(singletonView).readonly(),
+  families: familyViews,
   clients: list("One entry for channels and one for Socket.IO, if they are used", {
     kind: z.enum(["channels", "socket.io"]),
     ...places,

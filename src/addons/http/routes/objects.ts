@@ -34,8 +34,8 @@ const listSingletons = endpoint({
   summary: "List the singletons, and the nodes that run them or stand by",
   request: {},
   status: 200,
-  returns: "The singletons, in order",
-  body: z.object({ items: z.array(schemas.singletonView).readonly() }),
+  returns: "The singletons, in order. A family's jobs are only counted, in `families`",
+  body: z.object({ items: z.array(schemas.singletonView).readonly(), families: schemas.familyViews }),
 });
 
 /** Adds the routes that list object types and singletons, with the nodes that run them. */
@@ -53,5 +53,5 @@ export function addObjectRoutes(
     return c.json({ items }, 200);
   });
   app.openapi(showCalls, async (c) => c.json(await operations.callsOfType(c.req.valid("param").type), 200));
-  app.openapi(listSingletons, (c) => c.json({ items: operations.singletons() }, 200));
+  app.openapi(listSingletons, (c) => c.json(operations.singletons(), 200));
 }

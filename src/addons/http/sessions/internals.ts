@@ -1,15 +1,17 @@
-import { hostMetaOf, isCandidateStatus, singletonOfGroup, typeOfGroup } from "../../../api/inside.ts";
+import { hostMetaOf, isCandidateStatus, typeOfGroup } from "../../../api/inside.ts";
 import type { ClusterNode, Member, Scope } from "../../../index.ts";
 import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
 import { quote } from "../../../kernel/errors/quote.ts";
 import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
 import {
   CHANNELS_GROUP_PREFIX,
+  FAMILY_GROUP_PREFIX,
   FEED_GROUP_PREFIX,
   HISTORY_TYPE_PREFIX,
   type MessageFilter,
   SERVICE_GROUP_PREFIX,
   SHARD_SCOPE,
+  SINGLETON_GROUP_PREFIX,
   UNHOSTED_GROUP,
   UNREADY_GROUP_PREFIX,
 } from "../../../kernel/internal-symbols.ts";
@@ -42,7 +44,7 @@ const GROUP_KINDS: readonly GroupKind[] = [
     isReserved: (meta) => looseFields<"stateVersion">(meta).stateVersion !== undefined,
   },
   {
-    hasName: (group) => singletonOfGroup(group) !== undefined,
+    hasName: (group) => group.startsWith(SINGLETON_GROUP_PREFIX),
     isOwn: isCandidateStatus,
     isReserved: (meta) => looseFields<"hands">(meta).hands === true,
   },
@@ -56,6 +58,7 @@ const GROUP_KINDS: readonly GroupKind[] = [
     isOwn: () => false,
     isReserved: (meta) => isPid(looseFields<"control">(meta).control),
   },
+  { hasName: (group) => group.startsWith(FAMILY_GROUP_PREFIX), isOwn: () => false },
   { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
   { hasName: (group) => group.startsWith(CHANNELS_GROUP_PREFIX), isOwn: () => false },
   { hasName: (group) => group.startsWith(FEED_GROUP_PREFIX), isOwn: () => false },

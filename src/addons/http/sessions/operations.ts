@@ -1,6 +1,7 @@
 import type { z } from "@hono/zod-openapi";
 import {
   callsOfType,
+  familiesOf,
   instancesOf,
   keyOf,
   nameOfKey,
@@ -233,7 +234,7 @@ export class Operations {
   }
 
   singletons() {
-    return singletonsOf(this.#options.node);
+    return { items: singletonsOf(this.#options.node), families: familiesOf(this.#options.node) };
   }
 
   reply(session: HttpSession, reply: Reply): void {

@@ -1,11 +1,16 @@
 import type { ClusterNode } from "../../../api/cluster-node.ts";
 import type { Member } from "../../../groups/types.ts";
 import { compareText, isPrivatePid } from "../../../kernel/ids.ts";
+import { FAMILY_GROUP_PREFIX } from "../../../kernel/internal-symbols.ts";
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import type { Order } from "./placement.ts";
 
 /** Each node that takes part in a family has one process, its host, in the group with this prefix and the family's name. */
-export const FAMILY_PREFIX = "singletons:";
+export const FAMILY_PREFIX = FAMILY_GROUP_PREFIX;
+
+export function familyOfGroup(group: string): string | undefined {
+  return group.startsWith(FAMILY_PREFIX) ? group.slice(FAMILY_PREFIX.length) : undefined;
+}
 
 /** A host's metadata in that group. */
 export interface HostStatus {

@@ -43,6 +43,7 @@ beforeAll(async () => {
   const io = new Server({ adapter: createAdapter(there.node, { key: "app" }) });
   const app = createChannels(there.node, { name: "talk", connect: () => ({ id: "ann" }) });
   closeApps = () => Promise.all([app.close(), io.of("/").adapter.close()]);
+  here.node.singletons("feed", () => undefined, { keys: [] });
   unborn = `${there.node.id}/1000000009`;
   await eventually(() => here.node.names.whereis("clock") !== undefined);
   await there.node.settled();
@@ -106,6 +107,7 @@ test("the HTTP API also blocks access to the internal actors of nodes running an
 test.each([
   "objects:counter",
   "singleton:clock",
+  "singletons:feed",
   "socket.io:app",
   "rollcall.channels:talk",
   "presence:talk:room",
@@ -122,6 +124,7 @@ test.each([
   "objects:42",
   "objects-missed",
   "singleton:jobs",
+  "singletons:jobs",
   "socket.io:x",
   "rollcall.channels:default",
   "presence:room:1",

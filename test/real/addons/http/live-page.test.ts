@@ -386,4 +386,39 @@ describe("the live dashboard's table rows", () => {
     await says(page, "#timeline", "Node rollcall-cli-");
     expect(problems).toEqual([]);
   });
+
+  test("a family is one row on the live page, in top and in doctor", async () => {
+    await page.getByLabel("Show internal").uncheck();
+    const keys = Array.from({ length: 30 }, (_, index) => `tenant-${index + 10}`);
+    const start = ({ key }: { key: string }): undefined => {
+      if (key < "tenant-17") throw new Error("No feed");
+    };
+    await worker.singletons("feed", start, { keys }).refresh();
+    await says(
+      page,
+      "#singleton-rows",
+      /^feed AP 30 jobs · 23 on worker 7 failing, such as (tenant-1\d: No feed. ){5}/,
+    );
+    await says(page, "#names-note", "Only a search lists the 23 jobs");
+    for (const list of ["#name-rows", "#group-rows", "#singleton-rows"])
+      expect(await textOf(page, list)).not.toMatch(/feed:|:feed/);
+    expect(await fits(page)).toBe(true);
+    await page.fill("#search", "tenant-39");
+    await says(page, "#name-rows", "feed:tenant-39");
+
+    const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
+    const top = await rollcallInProcess(["top", "--once"], variables);
+    expect(top.stdout).toMatch(/feed +30 +7 +23 on worker +tenant-10, /);
+    const doctor = await rollcallInProcess(["doctor"], variables);
+    expect(doctor.stdout.match(/.*tenant-.*/g)).toEqual([expect.stringContaining("7 of 30 jobs")]);
+
+    const headers = { authorization: `Bearer ${ADMIN}` };
+    const ask = (path: string) => fetch(service.url + path, { headers });
+    expect(await (await ask("/v1/singletons")).json()).toMatchObject({
+      families: [{ name: "feed", jobs: 30 }],
+    });
+    const metrics = await (await ask("/metrics")).text();
+    expect(metrics).toContain("group_members");
+    expect(metrics).not.toContain("tenant-");
+  });
 });

@@ -21,6 +21,8 @@ import { nodeName } from "../text/safe-text.js";
  *   failing: { key: string | string[], times: number, reason: string }[] }} ObjectType
  * @typedef {{ name: string, strict: boolean, running: string[], standingBy: string[],
  *   failures: { node: string, reason: string }[] }} Singleton
+ * @typedef {{ name: string, strict: boolean, jobs: number, nodes: { node: string, running: number }[], failingCount: number,
+ *   failing: { key: string, node: string, reason: string }[] }} Family
  * @typedef {{ name: string, clients: number, messages: Counter }} Room
  * @typedef {Places & { kind: "channels" | "socket.io", clients: number, messages: Counter, errors: Counter, roomCount: number,
  *   partial: boolean, partialMessages: boolean, rooms: Room[] | null }} Clients
@@ -31,6 +33,7 @@ import { nodeName } from "../text/safe-text.js";
  *   strict?: boolean, isRoom?: boolean }} Row
  */
 
+const MAX_FAMILY_NODES = 12;
 const KIND_NAMES = { channels: "Channels", "socket.io": "Socket.IO" };
 /** @type {Readonly<Record<string, string>>} */
 const UNANSWERED_CAUSES = {
@@ -198,6 +201,25 @@ export function describeSingleton({ failures, name, running, standingBy, strict 
     ...asSentence(reason),
   ]);
   return { key: `singleton ${name}`, name, strict, summary, faults, figures: [] };
+}
+
+/**
+ * @param {Family} family
+ * @returns {Row}
+ */
+export function describeFamily({ failing, failingCount, jobs, name, nodes, strict }) {
+  /** @type {Part[]} */
+  const summary = [pluralize(jobs, "job")];
+  for (const { node, running } of nodes.slice(0, MAX_FAMILY_NODES))
+    summary.push(` · ${formatCount(running)} on `, userText(nodeName(node)));
+  if (nodes.length > MAX_FAMILY_NODES)
+    summary.push(` · ${pluralize(nodes.length - MAX_FAMILY_NODES, "more node")}`);
+  const faults = failing.flatMap(({ key, reason }) => [userText(key), ": ", ...asSentence(reason)]);
+  if (failingCount > 0)
+    faults.unshift(
+      `${formatCount(failingCount)} failing${failingCount > failing.length ? ", such as" : "."} `,
+    );
+  return { key: `family ${name}`, name, strict, summary, faults, figures: [] };
 }
 
 /** @param {string} reason */

@@ -68,7 +68,10 @@ export function drawNames(model, { canEvict, evict, text }) {
     // A card keeps its place once it is used, so that a short-lived lock does not make the page jump.
     if (rows.some(({ name }) => !model.groups.has(SINGLETON_PREFIX + name))) card.classList.add("used");
     card.hidden = rows.length === 0 && !card.matches(".used") && !isPartial;
-    const { count, first } = topMatches(rows, matches, (a, b) => a.name < b.name, MAX_NAMES);
+    // A family has its own row, and its many names would push out all others.
+    const listed =
+      needle !== "" || model.showsInternal ? rows : rows.filter(({ name }) => !isFamilyJob(model, name));
+    const { count, first } = topMatches(listed, matches, (a, b) => a.name < b.name, MAX_NAMES);
     reconcile(
       element(`${id}-rows`),
       first,
@@ -77,9 +80,23 @@ export function drawNames(model, { canEvict, evict, text }) {
       updateNameRow,
     );
     setText(element(`${id}-count`), rows.length.toLocaleString("en"));
-    const showsAll = (count > 0 || isPartial) && first.length === rows.length;
-    setText(element(noteId), showsAll ? "" : formatCountNote(count, first.length, rows.length, noun));
+    const showsAll = (rows.length > 0 || isPartial) && first.length === listed.length;
+    const notes = showsAll ? [] : [formatCountNote(count, first.length, listed.length, noun)];
+    if (listed.length < rows.length)
+      notes.push(
+        `Only a search lists the ${pluralize(rows.length - listed.length, "job")} of singleton families.`,
+      );
+    setText(element(noteId), notes.join(" "));
   }
+}
+
+/**
+ * @param {Model} model
+ * @param {string} name
+ */
+function isFamilyJob({ groups }, name) {
+  const candidates = [...(groups.get(SINGLETON_PREFIX + name)?.values() ?? [])];
+  return candidates.some(({ internal, meta }) => internal && "family" in Object(meta));
 }
 
 /**

@@ -2,6 +2,7 @@ import {
   answeredErrorsOf,
   byAttention,
   describeClients,
+  describeFamily,
   describeService,
   describeSingleton,
   describeType,
@@ -23,10 +24,10 @@ import { showStates } from "./type-states.js";
 /* Displays the answer of `/v1/application`. It is polled, because the server has to query other nodes for it. */
 
 /**
- * @import { Clients, Counter, ObjectType, Row, Service, Singleton, Unanswered } from "../model/application-rows.js"
+ * @import { Clients, Counter, Family, ObjectType, Row, Service, Singleton, Unanswered } from "../model/application-rows.js"
  * @typedef {{ node: string, status: string, services: number, serviceNames: string[], objects: number, clients: number }} Workload
  * @typedef {{ services: Service[], objects: ObjectType[], singletons: Singleton[], clients: Clients[], nodes: Workload[],
- *   unanswered: Unanswered[], processes: Record<"calls" | "errors" | "messages", Counter>, maxBucketMs: number }} Application
+ *   unanswered: Unanswered[], processes: Record<"calls" | "errors" | "messages", Counter>, families?: Family[], maxBucketMs: number }} Application
  * @typedef {"service" | "unanswered" | "object" | "client" | "singleton"} Kind
  */
 
@@ -80,14 +81,17 @@ export function drawApplication(application, text, showsInternal) {
  * @param {boolean} showsInternal
  * @returns {[Kind, Row[]][]}
  */
-function listsOf({ clients, maxBucketMs, objects, services, singletons, unanswered }, showsInternal) {
+function listsOf(
+  { clients, families = [], maxBucketMs, objects, services, singletons, unanswered },
+  showsInternal,
+) {
   const types = objects.filter(({ failing, internal }) => showsInternal || !internal || failing.length > 0);
   return [
     ["service", byAttention(services).map((service) => describeService(service, maxBucketMs))],
     ["unanswered", unanswered.map(describeUnanswered)],
     ["object", byAttention(types).map((type) => describeType(type, maxBucketMs))],
     ["client", describeClients(clients)],
-    ["singleton", singletons.map(describeSingleton)],
+    ["singleton", [...families.map(describeFamily), ...singletons.map(describeSingleton)]],
   ];
 }
 

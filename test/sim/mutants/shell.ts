@@ -61,8 +61,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/runtime/processes/mailbox.ts",
-        find: "?? this.dequeuedCount) < this.dequeuedCount)",
-        replace: "?? this.dequeuedCount) < this.dequeuedCount - 1)",
+        find: "gap.before < this.dequeuedCount;",
+        replace: "gap.before < this.dequeuedCount - 1;",
       },
     ],
     detectedBy: [

@@ -6,6 +6,11 @@ const REVIEW_MS = 250;
 const REPEAT_MS = 1_000;
 /** A move for balance that takes longer no longer holds up the next one. */
 const MOVE_MS = 30_000;
+/**
+ * At most this many jobs are between two hosts, so that calls do not wait for all jobs of a draining node to start. A job counts for a
+ * limited time, because its `stop` or `start` may be slow without using the CPU.
+ */
+const HANDOVERS = { max: 64, countsForMs: 1_000 } as const;
 /** For this long after a move for balance, a failure of the job counts against its new host. */
 const PROBATION_MS = 2 * MOVE_MS;
 /** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */
@@ -62,6 +67,7 @@ interface Unsettled {
   /** The host whose `add` is not confirmed yet. */
   adding?: string | undefined;
   readonly orderedAtMs: Map<string, number>;
+  releasedAtMs?: number;
   failures: number;
   failedAtMs: number;
   failedOn: readonly Host[];
@@ -84,6 +90,7 @@ export class JobPlacement {
   readonly #owners = new Map<string, Host>();
   readonly #unsettled = new Map<string, Unsettled>();
   #balancesAtMs = 0;
+  #handovers = 0;
   #orders: Order[] = [];
 
   constructor(options: PlacementOptions) {
@@ -154,6 +161,12 @@ export class JobPlacement {
       job,
       candidates: this.#options.candidatesOf(key),
     }));
+    this.#handovers = jobs.filter(
+      ({ candidates, job, key }) =>
+        job.releasedAtMs !== undefined &&
+        nowMs - job.releasedAtMs < HANDOVERS.countsForMs &&
+        !candidates.some(({ host, phase }) => phase === "running" && host === this.#owners.get(key)?.id),
+    ).length;
     // All running jobs must count before any new one is placed.
     for (const { candidates, job, key } of jobs) this.#adopt(key, job, candidates);
     for (const { candidates, job, key } of jobs) {
@@ -219,8 +232,13 @@ export class JobPlacement {
     for (const other of candidates) {
       // The resolver ends one of two holders, and an impaired holder may recover.
       const stays = holds(other) && (holds(own) || this.#hosts.get(other.host)?.state === "impaired");
-      if (other !== own && other.phase !== "leaving" && !stays)
-        this.#order("release", other.host, key, job, nowMs);
+      if (other === own || other.phase === "leaving" || stays) continue;
+      if (holds(other) && job.releasedAtMs === undefined) {
+        if (this.#handovers >= HANDOVERS.max) continue;
+        this.#handovers += 1;
+        job.releasedAtMs = nowMs;
+      }
+      this.#order("release", other.host, key, job, nowMs);
     }
     if (job.runsSinceMs === undefined || candidates.length > 1) return false;
     if (job.failures > 0 && nowMs - job.runsSinceMs < STABLE_RUN_MS) return false;

@@ -100,7 +100,7 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
         const rounds: Promise<unknown>[] = [];
         const timer = setInterval(
           () => rounds.push(Promise.all(keysUpTo(13).map((key) => client.call(to(key), 1)))),
-          20,
+          60,
         );
         for (const old of nodes) {
           feeds.join(await sim.start(`new-${old.name}`));
@@ -223,6 +223,18 @@ test("J5: strict jobs leave a node that has lost only its lease servers", () =>
     for (const server of sim.leases.servers) sim.leases.cut(server, a.id);
     await sim.sleep(13_000);
     expect(feeds.counts([a, b, c])).toEqual([0, 6, 6]);
+  }));
+
+test("J6: a drain stops only some of many jobs at a time", () =>
+  run(async (_, [a, b]) => {
+    let [running, fewest] = [0, 100];
+    const start = () => {
+      running += 1;
+      return { stop: () => (fewest = Math.min(fewest, --running)) };
+    };
+    for (const node of [a, b]) await node.singletons("feed", start, { keys: keysUpTo(100) }).refresh();
+    await a.drain();
+    expect(fewest).toBe(100 - 64);
   }));
 
 test("J2: a slow older list does not replace a newer one", () =>

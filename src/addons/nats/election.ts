@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { isPrivatePid, type Pid } from "../../kernel/ids.ts";
+import { isPrivatePid, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { FEED_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import type { Fence } from "./fence.ts";
@@ -112,20 +112,20 @@ export class Election {
     const last = this.#lastReader;
     const previous = new QueueGroup(this.#parts, this.#feedId, last?.generation ?? 0);
     // A reader that cannot answer, such as one of 0.4.0, may still be delivering, so only a shared queue group prevents duplicates.
-    const mustShare = last?.cannotAnswer || [...this.#seats().values()].some((seat) => seat.isHandingOver);
+    const mustShare = last?.cannotAnswer || this.#isHandover();
     if (!mustShare) await roundTrips.ping();
     const hasNoGap = roundTrips.watch();
-    const found = mustShare ? previous : await previous.probe();
-    const isSilent = found === "silent";
+    const { queue, silent } = mustShare
+      ? { queue: previous, silent: [] }
+      : await previous.search(last !== undefined);
     // Silence says nothing about the reader if this node was deaf or frozen itself.
-    if (!(await roundTrips.ping()) || (isSilent && !hasNoGap())) {
+    if (!(await roundTrips.ping()) || (silent.length > 0 && !hasNoGap())) {
       await pause(clock, CHECK_MS, signal);
       return this.#become("standby");
     }
     if (!subscriber.isOpen || !this.#isElected()) return;
-    if (isSilent) previous.retire();
-    const shared = found instanceof QueueGroup ? found : previous;
-    const [queue, fence] = [isSilent ? previous.next : shared, this.#newFence()];
+    for (const group of silent) if (group.generation !== queue.generation) group.retire();
+    const fence = this.#newFence();
     this.#reading = { queue, fence };
     this.#announce({ generation: queue.generation });
     await subscriber.subscribe([{ ...this.#route, queue: queue.name }], fence);
@@ -158,6 +158,8 @@ export class Election {
       reading?.fence.check(() => this.#findSuccessor(reading.queue)).catch(subscriber.fail);
       // The change of role starts the step that unsubscribes.
       if (reading?.fence.isShut && this.#role === "reading") this.#become("claiming");
+      // The group has no event for a member whose node becomes suspect.
+      if (this.#role === "standby" && this.#isHandover() && this.#isElected()) this.#become("claiming");
       if (!subscriber.isOpen || this.#isConnected === roundTrips.isConnected) continue;
       if (this.#isConnected)
         subscriber.log.warn(
@@ -201,8 +203,18 @@ export class Election {
   }
 
   #isElected(): boolean {
-    const elected = this.#reader() ?? this.#members("claiming")[0] ?? this.#members("standby")[0];
+    // A closing reader does not wait until a frozen candidate is declared down.
+    const suspects = this.#isHandover()
+      ? this.#parts.node.nodes().filter(({ state }) => state === "suspect")
+      : [];
+    const candidates = [...this.#members("claiming"), ...this.#members("standby")];
+    const elected =
+      this.#reader() ?? candidates.find((pid) => !suspects.some(({ id }) => id === nodeOfPid(pid)));
     return elected === this.#subscriber.process.pid;
+  }
+
+  #isHandover(): boolean {
+    return [...this.#seats().values()].some((seat) => seat.isHandingOver);
   }
 
   /** True if another node has taken over in a different queue group. */

@@ -6,6 +6,9 @@ import type { BridgeParts, Route } from "./subscriber.ts";
 export const PROBE_PREFIX = "_INBOX.rollcall-feed.";
 /** Longer than `RECENT_MS`, so a reader that has not answered by then has stopped delivering. */
 const PROBE_MS = RECENT_MS + 500;
+/** How many generations a search probes. Each may take `PROBE_MS`, and `feed` must resolve within 30 s. */
+const SEARCHED_GENERATIONS = 7;
+const UNUSED_GENERATION = Number.MAX_SAFE_INTEGER;
 const READING = /^reading (\d{1,9})$/;
 const RETIRED = "retired";
 
@@ -44,6 +47,23 @@ export class QueueGroup {
       if (/permission/i.test(String(error))) return "refused";
       return /\b503$|no responders/i.test(String(error)) ? "empty" : "silent";
     }
+  }
+
+  /** Chooses the queue group to read in: that of a reader that answers, or else the one after the last silent generation. */
+  async search(isNewest: boolean): Promise<{ queue: QueueGroup; silent: QueueGroup[] }> {
+    // A subscriber of ">" makes every generation silent, so further probes would only delay the feed.
+    const control = isNewest
+      ? undefined
+      : new QueueGroup(this.#parts, this.#feedId, UNUSED_GENERATION).probe();
+    const silent: QueueGroup[] = [];
+    let queue: QueueGroup = this;
+    for (let probes = 0; probes < SEARCHED_GENERATIONS; probes += 1, queue = queue.next) {
+      const found = await queue.probe();
+      if (found instanceof QueueGroup) return { queue: found, silent };
+      if (found === "silent") silent.push(queue);
+      if (silent.length === 0 || (await control) !== "empty") break;
+    }
+    return { queue: silent.at(-1)?.next ?? this, silent };
   }
 
   /** A frozen reader finds this notice when it thaws, even if its successor has gone by then. */

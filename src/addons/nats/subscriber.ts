@@ -116,12 +116,10 @@ export class Subscriber {
 
   /** Resolves when the server has the subscriptions, or this subscriber has closed. */
   async subscribe(routes: readonly Route[], fence?: Fence): Promise<void> {
-    const { clock, connection, node } = this.#parts;
+    const { connection, node } = this.#parts;
     const { backlog } = this.#options;
     this.#fence = fence;
     const tracer = tracerOf(node);
-    const refuse = (words: string): void =>
-      this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${words}`));
     for (const { handle, subject, ...options } of routes) {
       const callback = (error: Error | null, message: Msg): void => {
         this.#received += 1;
@@ -132,35 +130,30 @@ export class Subscriber {
           if (backlog === undefined) deliver();
           else if (!this.process.signal.aborted) backlog.add(deliver, message.data.length);
         };
-        if (error) refuse(error.message);
+        if (error) this.#refuse(error.message);
         else if (fence === undefined || this.process.signal.aborted) enqueue();
         else fence.add(enqueue, message.data.length);
       };
       this.#subscriptions.push(connection.subscribe(subject, { ...options, callback }));
     }
-    // This error names no subject, so the client passes it to no subscription.
-    const stopFollowing = followStatuses(connection, (event) => {
-      if (event.kind === "refused" && /maximum subscriptions/i.test(event.words)) refuse(event.words);
-    });
-    // A flush fails at each attempt to reconnect. The client renews the subscriptions itself.
-    let isConfirmed = false;
-    const confirm = (): void => {
-      isConfirmed = true;
-    };
-    while (!isConfirmed && this.isOpen && !connection.isClosed())
-      await untilAborted(this.process.signal, connection.flush().then(confirm));
-    // The client's status events lag behind the flush by some microtasks.
-    await new Promise<void>((resolve) => clock.endOfTurn(resolve));
-    stopFollowing();
+    await this.#failIfOverLimit(this.#confirm());
   }
 
-  /** A refusal of this subscription does not close the subscriber. */
+  /** Closes this subscriber unless the server allows `count` more subscriptions. It keeps none of them. */
+  async checkCapacity(subject: string, count: number): Promise<void> {
+    const { connection } = this.#parts;
+    const trials = Array.from({ length: count }, () => connection.subscribe(subject, { callback() {} }));
+    for (const trial of trials) trial.unsubscribe();
+    await this.#failIfOverLimit(this.#waitForServer([connection.flush()]));
+  }
+
+  /** A missing permission for this subscription does not close the subscriber. */
   async subscribeIfAllowed({ handle, subject }: Route): Promise<void> {
     if (!this.isOpen) return;
     const { connection } = this.#parts;
     const callback = (error: Error | null, message: Msg): void => void (error ?? handle(message));
     this.#subscriptions.push(connection.subscribe(subject, { callback }));
-    await untilAborted(this.process.signal, connection.flush());
+    await this.#failIfOverLimit(this.#confirm());
   }
 
   /** Messages that the server has already sent are still handled. */
@@ -211,6 +204,33 @@ export class Subscriber {
     while (!isDone() && leftMs() > 0 && !this.process.signal.aborted)
       await pause(this.#parts.clock, POLL_MS, this.process.signal);
     return isDone();
+  }
+
+  async #confirm(): Promise<void> {
+    const { connection } = this.#parts;
+    // A flush fails at each attempt to reconnect. The client renews the subscriptions itself.
+    let isConfirmed = false;
+    const confirm = (): void => {
+      isConfirmed = true;
+    };
+    while (!isConfirmed && this.isOpen && !connection.isClosed())
+      await untilAborted(this.process.signal, connection.flush().then(confirm));
+  }
+
+  async #failIfOverLimit(confirmation: Promise<void>): Promise<void> {
+    const { clock, connection } = this.#parts;
+    // This error names no subject, so the client passes it to no subscription.
+    const stopFollowing = followStatuses(connection, (event) => {
+      if (event.kind === "refused" && /maximum subscriptions/i.test(event.words)) this.#refuse(event.words);
+    });
+    await confirmation;
+    // The client's status events lag behind the flush by some microtasks.
+    await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+    stopFollowing();
+  }
+
+  #refuse(words: string): void {
+    this.fail(new UnauthorizedError(`NATS refused a subscription of the bridge: ${words}`));
   }
 
   async #finish(): Promise<void> {

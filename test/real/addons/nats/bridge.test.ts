@@ -454,6 +454,52 @@ describe.each([
     },
   );
 
+  test.each([1, 2])(
+    "a reader or standby with max_subscriptions %i rejects (guarantee B13)",
+    async (limit) => {
+      await using small = await NatsServer.start({ config: `max_subscriptions: ${limit}` });
+      const { bridge, connection } = await start({ port: small.port });
+      const refused = { code: "UNAUTHORIZED" };
+      await expect.soft(bridge.feed("alone", "orders", hold)).rejects.toMatchObject(refused);
+      await (await start()).bridge.feed("orders", "orders", hold);
+      await expect(bridge.feed("orders", "orders", hold)).rejects.toMatchObject(refused);
+      await connection.close();
+    },
+  );
+
+  test("a handover skips a frozen standby (guarantee B10)", async () => {
+    await using proxy = await TcpProxy.start(server.port);
+    const join = async (name: string, port = server.port) => {
+      const bus = natsBus({ servers: `127.0.0.1:${port}` });
+      const node = { name, bus, failureDetection: { ...failureDetection, deadAfterMs: 60_000 } };
+      return (await start({ node })).bridge.feed("orders", "orders", hold);
+    };
+    const [reader] = [await join("a"), await join("b", proxy.port), await join("c")];
+    proxy.stall();
+    await reader.close();
+    client.publish("orders");
+    await client.flush();
+    proxy.heal();
+    await eventually(() => held.length === 1);
+  });
+
+  test("a new node gets a whole feed after two readers froze (guarantee B10)", async () => {
+    await using first = await TcpProxy.start(server.port);
+    await using second = await TcpProxy.start(server.port);
+    for (const proxy of [first, second, undefined]) {
+      // With a bus of its own, a node has seen no earlier reader.
+      const own = await NatsServer.start();
+      cleanups.push(async () => own[Symbol.asyncDispose]());
+      const bus = natsBus({ servers: own.url });
+      nodes.length = 0;
+      const { bridge } = await start({ port: (proxy ?? server).port, node: { bus } });
+      await bridge.feed("orders", "orders", hold);
+      proxy?.stall();
+    }
+    for (const _ of range(100)) client.publish("orders");
+    await eventually(() => held.length === 100);
+  });
+
   test("a node that starts in a split repeats nothing after an earlier takeover (guarantee B10)", async () => {
     await using proxy = await TcpProxy.start(server.port);
     await using otherSide = await NatsServer.start();

@@ -15,6 +15,8 @@ const HELD_MS = 15_000;
 const SETTLE_MS = 500;
 /** How long a reconnected node lets the others reconnect too, before it concludes that none of them reads. */
 const REJOIN_MS = 1_000;
+const NO_ROOM_FOR_PROBES =
+  "If this node freezes, its feed will lose messages: NATS allows no subscription for probes. Raise max_subscriptions.";
 const PROBES_REFUSED = `If this node freezes or its machine is lost, its feed will lose messages until NATS disconnects it. To prevent that, let the bridge's NATS user publish and subscribe to "${PROBE_PREFIX}*".`;
 
 /** The metadata of a member of the feed's group. While its bridge is disconnected, a member has none of these. */
@@ -129,10 +131,12 @@ export class Election {
     this.#reading = { queue, fence };
     this.#announce({ generation: queue.generation });
     await subscriber.subscribe([{ ...this.#route, queue: queue.name }], fence);
-    for (const route of queue.probeRoutes(() => fence.shut())) await subscriber.subscribeIfAllowed(route);
-    const cannotAnswer = subscriber.isOpen && (await queue.probe()) === "refused";
+    let hasRoom = true;
+    for (const route of queue.probeRoutes(() => fence.shut()))
+      hasRoom &&= await subscriber.subscribeIfAllowed(route);
+    const cannotAnswer = !hasRoom || (subscriber.isOpen && (await queue.probe()) === "refused");
     if (cannotAnswer && subscriber.isOpen) {
-      subscriber.log.warn({ subject: this.#route.subject }, PROBES_REFUSED);
+      subscriber.log.warn({ subject: this.#route.subject }, hasRoom ? PROBES_REFUSED : NO_ROOM_FOR_PROBES);
       this.#announce({ generation: queue.generation, cannotAnswer });
     }
     this.#become("reading");

@@ -14,8 +14,6 @@ import type { FeedListener, Intake } from "./types.ts";
 
 /** How long a close waits for the promises of listeners. */
 const LISTENERS_MS = 30_000;
-/** A reader subscribes to the feed's subject, and to at most two subjects for probes. */
-const READER_SUBSCRIPTIONS = 3;
 const LOSSY_JSON = "its JSON has a number that would lose digits (send it as a string) or a repeated key";
 
 /** One node subscribes, which keeps the order. Its queue group lets the successor subscribe first, without duplicates. */
@@ -38,7 +36,7 @@ export async function feed(
   const route = { subject, handle: handlerOf(subscriber, listener, logDrop) };
   const election = new Election(parts, subscriber, name, route, () => new Fence(parts.roundTrips, logDrop));
   // Otherwise a standby would meet the server's limit only when it has to take over.
-  await subscriber.checkCapacity(subject, READER_SUBSCRIPTIONS);
+  await subscriber.checkCapacity(subject);
   if (subscriber.isOpen) election.run().catch(subscriber.fail);
   // A reader that closes next must know of this node, or it would not wait for it.
   await election.settle();

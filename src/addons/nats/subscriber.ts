@@ -139,21 +139,24 @@ export class Subscriber {
     await this.#failIfOverLimit(this.#confirm());
   }
 
-  /** Closes this subscriber unless the server allows `count` more subscriptions. It keeps none of them. */
-  async checkCapacity(subject: string, count: number): Promise<void> {
+  /** Closes this subscriber unless the server allows one more subscription, which it does not keep. */
+  async checkCapacity(subject: string): Promise<void> {
     const { connection } = this.#parts;
-    const trials = Array.from({ length: count }, () => connection.subscribe(subject, { callback() {} }));
-    for (const trial of trials) trial.unsubscribe();
+    connection.subscribe(subject, { callback() {} }).unsubscribe();
     await this.#failIfOverLimit(this.#waitForServer([connection.flush()]));
   }
 
-  /** A missing permission for this subscription does not close the subscriber. */
-  async subscribeIfAllowed({ handle, subject }: Route): Promise<void> {
-    if (!this.isOpen) return;
+  /** A refusal of this subscription does not close the subscriber. Resolves with false if it is over the server's limit. */
+  async subscribeIfAllowed({ handle, subject }: Route): Promise<boolean> {
+    if (!this.isOpen) return true;
     const { connection } = this.#parts;
     const callback = (error: Error | null, message: Msg): void => void (error ?? handle(message));
-    this.#subscriptions.push(connection.subscribe(subject, { callback }));
-    await this.#failIfOverLimit(this.#confirm());
+    const subscription = connection.subscribe(subject, { callback });
+    this.#subscriptions.push(subscription);
+    const isOverLimit = (await this.#limitErrorUntil(this.#confirm())) !== undefined;
+    // After a reconnect, it could take the place of a subscription that is needed.
+    if (isOverLimit) subscription.unsubscribe();
+    return !isOverLimit;
   }
 
   /** Messages that the server has already sent are still handled. */
@@ -218,15 +221,22 @@ export class Subscriber {
   }
 
   async #failIfOverLimit(confirmation: Promise<void>): Promise<void> {
+    const words = await this.#limitErrorUntil(confirmation);
+    if (words !== undefined) this.#refuse(words);
+  }
+
+  async #limitErrorUntil(confirmation: Promise<void>): Promise<string | undefined> {
     const { clock, connection } = this.#parts;
+    let words: string | undefined;
     // This error names no subject, so the client passes it to no subscription.
     const stopFollowing = followStatuses(connection, (event) => {
-      if (event.kind === "refused" && /maximum subscriptions/i.test(event.words)) this.#refuse(event.words);
+      if (event.kind === "refused" && /maximum subscriptions/i.test(event.words)) words = event.words;
     });
     await confirmation;
     // The client's status events lag behind the flush by some microtasks.
     await new Promise<void>((resolve) => clock.endOfTurn(resolve));
     stopFollowing();
+    return words;
   }
 
   #refuse(words: string): void {

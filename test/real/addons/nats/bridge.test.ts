@@ -454,18 +454,16 @@ describe.each([
     },
   );
 
-  test.each([1, 2])(
-    "a reader or standby with max_subscriptions %i rejects (guarantee B13)",
-    async (limit) => {
-      await using small = await NatsServer.start({ config: `max_subscriptions: ${limit}` });
-      const { bridge, connection } = await start({ port: small.port });
-      const refused = { code: "UNAUTHORIZED" };
-      await expect.soft(bridge.feed("alone", "orders", hold)).rejects.toMatchObject(refused);
-      await (await start()).bridge.feed("orders", "orders", hold);
-      await expect(bridge.feed("orders", "orders", hold)).rejects.toMatchObject(refused);
-      await connection.close();
-    },
-  );
+  test("a feed needs one free subscription, on a standby too (guarantee B13)", async () => {
+    await using small = await NatsServer.start({ config: "max_subscriptions: 1" });
+    const { bridge, connection } = await start({ port: small.port });
+    const alone = await bridge.feed("alone", "news", hold);
+    connection.publish("news");
+    await eventually(() => held.length === 1);
+    await (await start()).bridge.feed("orders", "orders", hold);
+    await expect(bridge.feed("orders", "orders", hold)).rejects.toMatchObject({ code: "UNAUTHORIZED" });
+    await Promise.race([alone.close(), connection.close()]);
+  });
 
   test("a handover skips a frozen standby (guarantee B10)", async () => {
     await using proxy = await TcpProxy.start(server.port);

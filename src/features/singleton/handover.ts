@@ -27,6 +27,8 @@ const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
 interface CandidateGroup {
   readonly strict: boolean;
   others(): readonly Member<CandidateStatus>[];
+  /** True if a family is going to add a candidate. */
+  expectsCandidate(): boolean;
   updateStatus(change: Partial<CandidateStatus>): void;
 }
 
@@ -71,12 +73,16 @@ export class JobHandover {
   async awaitSuccessor(): Promise<void> {
     const { clock, drainDeadline, limits, roundTrips } = this.#core;
     const beganAtMs = monotonicNow(clock);
-    for (let waits = this.#group.others().length > 0; waits && this.#offer !== undefined; ) {
+    for (
+      let waits = this.#group.others().length > 0 || this.#group.expectsCandidate();
+      waits && this.#offer !== undefined;
+    ) {
       await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#offer.given.promise);
       const others = this.#group.others();
       waits =
         monotonicNow(clock) < (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) &&
-        others.some(({ meta }) => isAvailable(meta)) &&
+        (others.some(({ meta }) => isAvailable(meta)) ||
+          (others.length === 0 && this.#group.expectsCandidate())) &&
         !others.some(({ meta }) => meta.runs);
     }
     this.pop();

@@ -2,6 +2,7 @@ import { describeValue } from "../../kernel/errors/describe-value.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { monotonicNow } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
@@ -71,9 +72,11 @@ export class SingletonRun<T> {
     this.#started.resolve();
   }
 
-  readonly fail = (error: unknown = new Error("The job called fail().")): void => {
+  readonly fail = (cause?: unknown): void => {
     if (this.#stopSignal.aborted) return;
-    this.failure = { error };
+    // As an event listener, `fail` gets an event or a flag.
+    const hasMessage = typeof cause === "string" || typeof looseFields<"message">(cause).message === "string";
+    this.failure = { error: hasMessage ? cause : new Error("The job called fail().", { cause }) };
     this.#end();
   };
 

@@ -91,6 +91,7 @@ export class Candidate<T> implements Singleton {
     start: (role: SingletonRole<T>) => Started<T>,
     strict: boolean,
     ofFamily?: Required<Pick<CandidateStatus, "family" | "host" | "failures">>,
+    expectsCandidate = (): boolean => false,
   ) {
     const { core, node } = context;
     this.#node = node;
@@ -103,6 +104,7 @@ export class Candidate<T> implements Singleton {
     this.#failures = ofFamily?.failures ?? 0;
     this.#handover = new JobHandover(node, core, name, {
       strict,
+      expectsCandidate,
       others: () => this.#others(),
       updateStatus: (change) => this.#updateStatus(change),
     });

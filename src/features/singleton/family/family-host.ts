@@ -223,6 +223,11 @@ export class FamilyHost<T> implements SingletonFamily {
         (role) => this.#start.call(undefined, { ...role, key }),
         strict,
         { family, host: this.#process.pid, failures },
+        () =>
+          this.#status.leaves &&
+          this.#process.alive &&
+          this.#keys.keys.has(key) &&
+          this.#stayingHosts().length > 0,
       );
       this.#candidates.set(key, candidate);
     } catch (error) {

@@ -237,6 +237,23 @@ test("J6: a drain stops only some of many jobs at a time", () =>
     expect(fewest).toBe(100 - 64);
   }));
 
+test("J6: a short drain hands its states over although the planner hangs", () =>
+  run(async (sim, [a, b, c]) => {
+    const feeds = new Feeds({ strict: true });
+    await feeds.joinAll([a, b, c]);
+    sim.pause(a);
+    await b.drain({ deadlineMs: 5_000 });
+    await sim.sleep(100);
+    expect(feeds.runs.slice(12).map(({ handed }) => handed)).toEqual([0, 0, 0, 0]);
+  }));
+
+test("a definition's literal answers need no cast", () =>
+  run(async (_, [a]) => {
+    const Link = defineNames<{ answer: { state: "up" | "down" } }>("link");
+    await a.singletons(Link, () => ({ handle: () => ({ state: "up" }) }), { keys: ["x"] }).refresh();
+    expect(await a.names.of(Link).call("x", 1)).toEqual({ state: "up" });
+  }));
+
 test("J2: a slow older list does not replace a newer one", () =>
   run(async (sim, [a]) => {
     const feeds = new Feeds({});

@@ -14,7 +14,8 @@ import { runDemoSteps } from "./scenario.ts";
  * step. `npm run demo -- --once` exits after the last step, with exit code 0 only if every step succeeded.
  */
 
-const HELP_TEXT = `Usage: npm run demo [-- --once | --shop]
+const HELP_TEXT = `Usage: rollcall demo [--once | --shop]
+In a clone: npm run demo [-- --once | --shop]
 
 Starts five nodes on this machine and shows how they react to faults. They use the embedded bus, or NATS if
 NATS_URL is set. At the end the nodes keep running until Ctrl-C, so that you can try things. With --once they stop.

@@ -175,7 +175,7 @@ describe("the installed rollcall command", () => {
     const sim = await rollcall(program, "sim", "--seeds", "1", "--jobs", "1", "--json");
     expect(JSON.parse(sim.stdout)).toMatchObject({ seeds: 1, violations: [] });
     expect(await rollcall(program, "demo", "--help")).toMatchObject({
-      stdout: expect.stringContaining("Usage: npm run demo"),
+      stdout: expect.stringContaining("Usage: rollcall demo"),
     });
   });
 

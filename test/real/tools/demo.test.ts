@@ -60,7 +60,7 @@ test("the demo with `--shop` serves an application with traffic until Ctrl-C", a
 test("the demo prints its usage and exits with 2 on an unknown option", async () => {
   const { demo, output } = startDemo(["--twice"]);
   const [code] = await once(demo, "close");
-  expect([code, output.text]).toStrictEqual([2, expect.stringContaining("Usage: npm run demo")]);
+  expect([code, output.text]).toStrictEqual([2, expect.stringContaining("Usage: rollcall demo")]);
 });
 
 function startDemo(args: readonly string[]) {

@@ -1,3 +1,5 @@
+/** @module rollcall/channels/client */
+
 export { ChannelError } from "./addons/channels/client/channel-error.ts";
 export { connect } from "./addons/channels/client/connect.ts";
 export type {

@@ -1,3 +1,5 @@
+/** @module rollcall/channels */
+
 export { createChannels } from "./addons/channels/builder.ts";
 export type { ChannelLimits } from "./addons/channels/limits/limits.ts";
 export type { ChannelStats } from "./addons/channels/stats.ts";

@@ -1,3 +1,5 @@
+/** @module rollcall/http */
+
 export type { AccessScope, AccessToken } from "./addons/http/access.ts";
 export { parseTokens } from "./addons/http/access.ts";
 export type { ServiceLimits } from "./addons/http/limits.ts";

@@ -1,3 +1,5 @@
+/** @module rollcall/nats */
+
 export { createBridge } from "./addons/nats/bridge.ts";
 export type {
   Bridge,

@@ -1,1 +1,3 @@
+/** @module rollcall/otel */
+
 export { type OpenTelemetryOptions, openTelemetry } from "./addons/otel/telemetry.ts";

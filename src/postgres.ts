@@ -1,3 +1,5 @@
+/** @module rollcall/postgres */
+
 export type { PostgresPool } from "./drivers/postgres/connections.ts";
 export { postgresObjects } from "./drivers/postgres/objects.ts";
 export type { PostgresObjectsOptions } from "./drivers/postgres/options.ts";

@@ -1,3 +1,5 @@
+/** @module rollcall/redis */
+
 export type { RedisLeasesOptions } from "./drivers/redis/leases/options.ts";
 export { redisLeases } from "./drivers/redis/leases.ts";
 export type { RedisClient } from "./drivers/redis/objects/access.ts";

@@ -1,3 +1,5 @@
+/** @module rollcall/socket.io */
+
 export type { RollcallAdapter } from "./addons/socket-io/adapter.ts";
 export { adapterOf, createAdapter } from "./addons/socket-io/create-adapter.ts";
 export {

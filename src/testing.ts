@@ -1,3 +1,5 @@
+/** @module rollcall/testing */
+
 export { SimulationFailedError, type SimulationLine } from "./testing/failure.ts";
 export {
   type MemoryLeaseStore,

@@ -18,7 +18,9 @@ import { readDefaults } from "./environment-defaults.ts";
 
 /** The options of `startNode` that environment variables set. */
 export interface EnvironmentOptions {
+  /** From `ROLLCALL_CLUSTER`. Default: `default`. */
   readonly cluster: string;
+  /** NATS if `NATS_URL` is set, and otherwise the embedded bus. */
   readonly bus: Bus;
   /** The current secret, then earlier ones that are still accepted. Missing if `ROLLCALL_SECRET` is not set. */
   readonly secret?: readonly string[];

@@ -172,6 +172,14 @@ class DeferredBusCallbacks {
  * @throws UnauthorizedError if the bus rejects the credentials, or forbids a subject that the node needs
  * @throws BusClosedError if the bus is unreachable, rejects a subscription, or has too small a maximum message size
  * @throws TimeoutError after `limits.startMs`, or the signal's reason if it aborts first. No resources are left open.
+ * @example
+ * ```ts
+ * import { optionsFromEnvironment, startNode } from "rollcall";
+ *
+ * const node = await startNode({ ...optionsFromEnvironment(), cluster: "shop" });
+ * console.log(node.nodes());
+ * await node.drain();
+ * ```
  */
 export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const parsed = parseOptions(options);

@@ -7,6 +7,12 @@ import type { Bus } from "./port.ts";
  * reconnects forever. It closes only if its credentials are rejected for a minute, or if you close your own connection.
  *
  * @throws InvalidArgumentError if an option is invalid. The message names the option.
+ * @example
+ * ```ts
+ * import { natsBus, startNode } from "rollcall";
+ *
+ * const node = await startNode({ cluster: "shop", bus: natsBus({ servers: "nats://127.0.0.1:4222" }) });
+ * ```
  */
 export function natsBus(options: NatsBusOptions = {}): Bus {
   const settings = checkNatsOptions(options);

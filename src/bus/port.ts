@@ -14,11 +14,15 @@ export interface Bus {
   connect(options: BusConnectOptions): Promise<BusConnection>;
 }
 
+/** What a node passes to `Bus.connect`. */
 export interface BusConnectOptions {
   /** The node id. Shown in the server's admin tools and in its disconnect advisories. */
   readonly clientName: string;
+  /** Aborting this signal cancels the first connect. */
   readonly signal?: AbortSignal;
+  /** The clock for the connection's timers. */
   readonly clock: Clock;
+  /** The connection's source of randomness. */
   readonly random: Random;
   /**
    * Called for every message in arrival order, once per matching subscription. Must not throw. `data` may be a view, so copy it
@@ -31,6 +35,7 @@ export interface BusConnectOptions {
   onNoResponders(subject: string): void;
   /** Called for each server that replies to `queryServer` that none of its clients subscribes to the subject. */
   onAbsent?(subject: string, serverId: string): void;
+  /** Called when the status of the connection changes. */
   onStatus(status: BusStatus): void;
   /** Returns true if the refusal concerns an optional subscription or subject. The bus then does not report it any further. */
   onRefusal?(refusal: BusRefusal): boolean;
@@ -51,6 +56,7 @@ export interface BusRefusal {
  */
 export type PingServers = (signal: AbortSignal) => Promise<readonly string[] | undefined>;
 
+/** What a connection reports to `onStatus`. */
 export type BusStatus =
   /** Reconnected, with a higher `epoch`. Anything sent since the disconnect may be lost, in both directions. */
   | { readonly kind: "connected"; readonly epoch: number; readonly serverId: string }
@@ -72,6 +78,7 @@ export type BusStatus =
   /** A problem to show to the user, such as a missing permission or a server that is about to stop. */
   | { readonly kind: "warning"; readonly message: string };
 
+/** One node's connection to a bus. */
 export interface BusConnection {
   /** The id of the server that this connection currently uses. Two nodes with the same id share a server. */
   readonly serverId: string;
@@ -89,6 +96,7 @@ export interface BusConnection {
    * @param tag marks an optional subscription without wildcards. A node may have millions, and `confirm` does not check them
    */
   subscribe(subject: string, tag?: object): void;
+  /** Ends the subscription to a subject. */
   unsubscribe(subject: string): void;
   /**
    * Returns false and sends nothing while disconnected (NATS clients would accept and then lose the message), if the message

@@ -25,7 +25,14 @@ export type NameEvent<Meta = unknown> =
       readonly verdict: Verdict;
     };
 
-/** A notification about a process, delivered to its `SpawnOptions.onNotice`. */
+/**
+ * A notification about a process, delivered to its `SpawnOptions.onNotice`.
+ *
+ * - `nameClash`: it lost `name` in a clash. `winner` is the process that keeps the name, if any.
+ * - `nameTakenOver`: `reregister` or `transfer` gave `name` to the process `by`.
+ * - `leaseLost`: it lost the strict name `name`.
+ * - `draining`: its node has begun a drain, which may take `deadlineMs` milliseconds.
+ */
 export type Notice =
   | { readonly kind: "nameClash"; readonly name: string; readonly scope: string; readonly winner?: Pid }
   | { readonly kind: "nameTakenOver"; readonly name: string; readonly scope: string; readonly by: Pid }

@@ -195,6 +195,9 @@ export interface GroupReader {
 
 /** Timeouts that decide when a node is declared down, and how long other nodes wait for it until then. All in milliseconds. */
 export interface FailureDetection extends DetectionTimes {
-  /** How long to wait for a name's arbiter before asking the next node in order. Never less than `suspectAfterMs`. */
+  /**
+   * How long to wait for a name's arbiter before asking the next node in order. Never less than `suspectAfterMs`.
+   * Default: 3,000, or `suspectAfterMs` if that is longer.
+   */
   readonly arbiterTimeoutMs: number;
 }

@@ -2,19 +2,25 @@ import { BEAT_MS_PER_NODE } from "./limits.ts";
 
 /** The `failureDetection` settings that decide which nodes are alive. All in milliseconds. */
 export interface DetectionTimes {
-  /** Interval between a node's heartbeats. Large clusters use a longer one: see `beatIntervalMs`. */
+  /** Interval between a node's heartbeats. Large clusters use a longer one: 10 ms per node. Default: 1,000. */
   readonly heartbeatMs: number;
-  /** A peer that is silent for this long is suspected and asked to respond. Scales with the heartbeat interval in large clusters. */
+  /**
+   * A peer that is silent for this long is suspected and asked to respond. Scales with the heartbeat interval in large
+   * clusters. At least twice `heartbeatMs`. Default: 3,000, or three times `heartbeatMs` if that is longer.
+   */
   readonly suspectAfterMs: number;
-  /** A peer that is silent for this long is declared down. Scales with the heartbeat interval in large clusters. */
+  /**
+   * A peer that is silent for this long is declared down. Scales with the heartbeat interval in large clusters. Must exceed
+   * `suspectAfterMs`. Default: 8,000, or 8/3 of `suspectAfterMs` if that is longer.
+   */
   readonly deadAfterMs: number;
-  /** Interval between probes of a peer's bus connection. */
+  /** Interval between probes of a peer's bus connection. Default: 100. */
   readonly probeEveryMs: number;
-  /** How long a disconnected peer has to reconnect before it is declared down. */
+  /** How long a disconnected peer has to reconnect before it is declared down. Default: 750. */
   readonly disconnectGraceMs: number;
-  /** Replaces `disconnectGraceMs` when the bus itself seems to have failed. */
+  /** Replaces `disconnectGraceMs` when the bus itself seems to have failed. Default: 10,000. */
   readonly busGraceMs: number;
-  /** How long a starting node listens for peers before it concludes that it is alone. */
+  /** How long a starting node listens for peers before it concludes that it is alone. Default: 300. */
   readonly discoveryMs: number;
 }
 

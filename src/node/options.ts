@@ -36,26 +36,30 @@ export interface NodeOptions {
   /** The cluster name: any string of at most 512 bytes. Nodes meet if and only if they have the same cluster and secret. */
   readonly cluster: string;
   /**
-   * Must be unique in the cluster. It appears in NATS subjects, so permissions can refer to it. Default: the host name, the
-   * program's name and a random suffix.
+   * Must be unique in the cluster: 1 to 128 letters, digits, dots, dashes or underscores, with a letter or digit first and no
+   * dot last. It appears in NATS subjects, so permissions can refer to it. Default: the host name, the program's name and a
+   * random suffix.
    */
   readonly name?: string | undefined;
-  /** Default: the embedded bus, for nodes on one machine. */
+  /** Carries messages between nodes. Default: the embedded bus, for nodes on one machine, even if `NATS_URL` is set. */
   readonly bus?: Bus | undefined;
   /**
    * The servers that grant leases for strict names, such as `redisLeases(…)`. `startNode` does not wait for them, and they may
-   * connect and disconnect later. Default: none, and every use of `strictNames` throws `NoLeasesError`.
+   * connect and disconnect later. Default: the embedded bus's own lease server, or on NATS those that
+   * `optionsFromEnvironment()` has read. Without any, every use of `strictNames` throws `NoLeasesError`.
    */
   readonly leases?: LeaseStore | undefined;
   /**
-   * Signs every frame. An array holds the current secret, then earlier ones that are still accepted. To rotate the secret, first
-   * append the new one on every node, then move it to the front, then remove the old one. A trailing line break and a
-   * byte order mark are ignored.
+   * Signs every frame. An array holds the current secret, then earlier ones that are still accepted. To rotate the secret,
+   * first append the new one on every node, then move it to the front, then remove the old one. A trailing line break and a
+   * byte order mark are ignored. Each secret has at least 8 characters. Default: frames are not signed.
    */
   readonly secret?: string | readonly string[] | undefined;
   /** Resolves name clashes in scopes that have no resolver of their own. Default: `keepOldest`. */
   readonly resolve?: Resolver | undefined;
+  /** How soon other nodes are declared down. `FailureDetection` gives the defaults. */
   readonly failureDetection?: { readonly [K in keyof FailureDetection]?: number | undefined } | undefined;
+  /** Overrides single timeouts and limits. `Limits` gives the defaults. */
   readonly limits?: { readonly [K in keyof Limits]?: number | undefined } | undefined;
   /** A pino-compatible logger. Default: writes warnings and errors to standard error, one line each. */
   readonly logger?: Logger | undefined;
@@ -66,7 +70,7 @@ export interface NodeOptions {
   readonly onRefused?: ((error: Refusal) => void) | undefined;
   /** Receives spans and metrics, such as `openTelemetry()` from `rollcall/otel`. Default: none. */
   readonly telemetry?: Telemetry | undefined;
-  /** Aborting this signal stops the node. */
+  /** Aborting this signal cancels the start, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -273,11 +277,11 @@ function schemaAt(path: readonly string[]): { readonly out: { readonly shape: ob
  * applies.
  */
 export interface Limits {
-  /** The maximum encoded size of the metadata of a name or group member. */
+  /** The maximum encoded size of the metadata of a name or group member. Default: 8 KiB. */
   readonly metadataBytes: number;
-  /** The maximum encoded size of a message. The bus's own limit also applies, if it is lower. */
+  /** The maximum encoded size of a message. The bus's own limit also applies, if it is lower. Default: 512 KiB. */
   readonly messageBytes: number;
-  /** The maximum number of names held by the processes of one node, in all scopes. */
+  /** The maximum number of names held by the processes of one node, in all scopes. Default: 1,000,000. */
   readonly namesPerNode: number;
   /**
    * Memory for the names and group members of all nodes in the scopes that this node has open, and for its own strict names,
@@ -287,11 +291,11 @@ export interface Limits {
   readonly tableBytes: number;
   /** Memory for recent changes, kept for nodes that missed them. A node that misses more gets a snapshot. Default: 32 MiB. */
   readonly logBytes: number;
-  /** The maximum number of strict names that the processes of one node hold or request, in all scopes. */
+  /** The maximum number of strict names that the processes of one node hold or request, in all scopes. Default: 100,000. */
   readonly leases: number;
-  /** The maximum number of requests for strict names that wait for the name to become free. */
+  /** The maximum number of requests for strict names that wait for the name to become free. Default: 10,000. */
   readonly leaseWaiters: number;
-  /** The maximum number of messages queued for one process. */
+  /** The maximum number of messages queued for one process. Default: 10,000. */
   readonly mailbox: number;
   /** Memory for the messages queued for one process or object. Default: 1/8 of the heap limit, or more. */
   readonly mailboxBytes: number;
@@ -307,35 +311,39 @@ export interface Limits {
    * limit, or more.
    */
   readonly objectBytes: number;
-  /** Memory for the replies that one object caches for retries of calls with an `id`. The newest reply is always kept. */
+  /**
+   * Memory for the replies that one object caches for retries of calls with an `id`. The newest reply is always kept.
+   * Default: 512 KiB.
+   */
   readonly answerBytes: number;
   /**
-   * The maximum number of concurrent loads, and of concurrent saves, per object store. Fewer are sent if more would only slow it
-   * down.
+   * The maximum number of concurrent loads, and of concurrent saves, per object store. Fewer are sent if more would only slow
+   * it down. Default: 4,096.
    */
   readonly storeRequests: number;
   /** The maximum total size of the states in concurrent loads, and in concurrent saves. Default: 1/16 of the heap limit. */
   readonly storeBytes: number;
   /**
-   * The maximum bytes queued for the bus. If slow nodes have used them up, messages to other nodes may use the same amount again.
+   * The maximum bytes queued for the bus. If slow nodes have used them up, messages to other nodes may use the same amount
+   * again. Default: 64 MiB.
    */
   readonly outboundBytes: number;
-  /** The maximum number of events queued for one reader of a watch. Beyond it, a `resync` event replaces them. */
+  /** The maximum number of events queued for one reader of a watch. Beyond it, a `resync` event replaces them. Default: 10,000. */
   readonly watchQueue: number;
   /**
    * Memory for the events queued for all watch readers. Above it, the slowest readers get a `resync`. Default: 1/16 of the heap
    * limit, or more.
    */
   readonly watchBytes: number;
-  /** The default timeout of `call`, `multicall` and `flushed`. */
+  /** The default timeout of `call`, `multicall` and `flushed`. Default: 5,000. */
   readonly callMs: number;
-  /** The default timeout of `register`, the other operations on names, `settled` and `presence.fetch`. */
+  /** The default timeout of `register`, the other operations on names, `settled` and `presence.fetch`. Default: 10,000. */
   readonly registerMs: number;
-  /** How long a resolver may run before the default verdict applies. */
+  /** How long a resolver may run before the default verdict applies. Default: 5,000. */
   readonly resolverMs: number;
-  /** How long `startNode` and `scope` wait for the cluster. */
+  /** How long `startNode` and `scope` wait for the cluster. Default: 60,000. */
   readonly startMs: number;
-  /** How long `drain` waits for mailboxes and peers by default. */
+  /** How long `drain` waits for mailboxes and peers by default. Default: 30,000. */
   readonly drainMs: number;
   /** An async callback that has not finished after this long is reported in a warning. Default: 10,000. */
   readonly slowCallbackMs: number;
@@ -344,20 +352,26 @@ export interface Limits {
    * By default there is no limit, except that a `start` is abandoned 30 s after its node began to leave.
    */
   readonly singletonMs: number;
-  /** The maximum number of keys in one family of `node.singletons`. */
+  /** The maximum number of keys in one family of `node.singletons`. Default: 10,000. */
   readonly singletonKeys?: number;
-  /** The maximum number of pending calls of one node. */
+  /** The maximum number of pending calls of one node. Default: 100,000. */
   readonly pendingCalls: number;
-  /** The maximum number of pending requests of one node: registrations, `waitFor`, `settled` and all other waits except calls. */
+  /**
+   * The maximum number of pending requests of one node: registrations, `waitFor`, `settled` and all other waits except calls.
+   * Default: 1,000,000.
+   */
   readonly pendingRequests: number;
+  /** The maximum number of processes on one node. Default: 1,000,000. */
   readonly processes: number;
+  /** The maximum number of scopes that one node opens. Default: 256, which is also the highest value. */
   readonly scopes: number;
+  /** The maximum number of monitors of one node. Default: 1,000,000. */
   readonly monitors: number;
-  /** The maximum number of open iterators from `watch` and `watchNodes`. */
+  /** The maximum number of open iterators from `watch` and `watchNodes`. Default: 10,000. */
   readonly watches: number;
-  /** Distinct reads of objects that this node watches. Each also takes one of `pendingCalls`. */
+  /** Distinct reads of objects that this node watches. Each also takes one of `pendingCalls`. Default: 50,000. */
   readonly objectWatches: number;
-  /** The maximum number of topic subscriptions of one node. */
+  /** The maximum number of topic subscriptions of one node. Default: 1,000,000. */
   readonly subscriptions: number;
 }
 

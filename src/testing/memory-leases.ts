@@ -10,6 +10,7 @@ import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts"
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 
+/** The options of `memoryLeases`. */
 export interface MemoryLeasesOptions {
   /** The number of servers: an odd number from 1 to 7. Default: 3. */
   readonly servers?: number;

@@ -41,32 +41,39 @@ export class SimulatedObjects implements ObjectStore {
     this.#onFault();
   }
 
+  /** Ends the store's faults, and executes the stalled requests. */
   heal(): void {
     this.#faults.clear();
     this.#onFault();
     for (const resume of this.#resume.splice(0)) resume();
   }
 
+  /** Like {@link ObjectStore.claim}, with the injected faults. */
   claim(...given: Parameters<ObjectStore["claim"]>): ReturnType<ObjectStore["claim"]> {
     return this.#execute(() => this.#store.claim(...given));
   }
 
+  /** Like {@link ObjectStore.save}, with the injected faults. */
   save(...given: Parameters<ObjectStore["save"]>): ReturnType<ObjectStore["save"]> {
     return this.#execute(() => this.#store.save(...given));
   }
 
+  /** Like {@link ObjectStore.due}, with the injected faults. */
   due(...given: Parameters<ObjectStore["due"]>): ReturnType<ObjectStore["due"]> {
     return this.#execute(() => this.#store.due(...given));
   }
 
+  /** Like {@link ObjectStore.dueShards}, with the injected faults. */
   dueShards(type: string, beforeMs: number): Promise<readonly number[]> {
     return this.#execute(async () => (await this.#store.dueShards?.(type, beforeMs)) ?? []);
   }
 
+  /** Like {@link ObjectStore.list}, with the injected faults. */
   list(type: string, query: KeyQuery): Promise<KeyPage> {
     return this.#execute(async () => (await this.#store.list?.(type, query)) ?? { keys: [] });
   }
 
+  /** Like {@link ObjectStore.read}, with the injected faults. */
   read(id: ObjectId): Promise<ObjectRecord | undefined> {
     return this.#execute(async () => this.#store.read?.(id));
   }

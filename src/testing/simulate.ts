@@ -8,6 +8,7 @@ import { SimulatedCluster } from "./simulated-cluster.ts";
 import { type NodeSetup, type SimulatedNodeOptions, Simulation } from "./simulation.ts";
 import { TimeSkipper } from "./time-skipper.ts";
 
+/** The options of `simulate`. */
 export interface SimulateOptions {
   /** How many seeds to run: 1, 2, 3 and so on. Default: 100. */
   readonly seeds?: number;
@@ -37,7 +38,9 @@ export interface SimulateOptions {
   check?(simulation: Simulation): void | Promise<void>;
 }
 
+/** The result of `simulate`. */
 export interface SimulationReport {
+  /** How many seeds ran. */
   readonly seeds: number;
   /** The number of simulated events, over all seeds. */
   readonly events: number;
@@ -81,22 +84,28 @@ let simulationQueue: Promise<unknown> = Promise.resolve();
  * message order, different latencies, and different values of `simulation.random()`. Simulations in one OS process run one after
  * another, because each replaces the real timers and clocks of the whole process.
  *
+ * @throws SimulationFailedError with the seed, the cause and the event log
+ * @throws InvalidArgumentError
+ * @example
  * ```ts
+ * import assert from "node:assert";
+ * import { simulate } from "rollcall/testing";
+ *
  * await simulate({
- *   options: { resolve: mine },
+ *   nodes: 2,
  *   async workload(sim) {
- *     const [a, b] = sim.nodes;
- *     sim.partition([a], [b]);
- *     await sim.sleep(10_000);
+ *     sim.partition(["n1"], ["n2"]);
+ *     await sim.sleep(20_000);
+ *     for (const node of sim.nodes) await node.names.register("leader", node.spawn());
  *     sim.heal();
  *     await sim.settle();
  *   },
- *   check(sim) { ... },
+ *   check(sim) {
+ *     const [first, second] = sim.nodes.map((node) => node.names.whereis("leader")?.pid);
+ *     assert(first !== undefined && first === second);
+ *   },
  * });
  * ```
- *
- * @throws SimulationFailedError with the seed, the cause and the event log
- * @throws InvalidArgumentError
  */
 export function simulate(options: SimulateOptions): Promise<SimulationReport> {
   const run = simulationQueue.then(() => runAll(options));

@@ -16,11 +16,13 @@ export type SimulatedNode = ClusterNode | string;
 /** The options of a simulated node: all `NodeOptions` except those that the simulation sets itself. */
 export type SimulatedNodeOptions = Omit<NodeOptions, "cluster" | "name" | "bus" | "leases" | "signal">;
 
+/** The options of `sim.eventually` and `sim.settle`. */
 export interface WaitInSimulation {
   /** Milliseconds of virtual time. Default: 60,000. */
   readonly withinMs?: number;
 }
 
+/** The option `setup` of `simulate`. */
 export type NodeSetup = (node: ClusterNode, simulation: Simulation) => unknown;
 
 const DEFAULT_WITHIN_MS = 60_000;
@@ -197,6 +199,7 @@ export class Simulation {
     this.#activeFaults.add(() => network.reconnect(name));
   }
 
+  /** Restores the node's connection to the bus after `disconnect`. */
   reconnect(node: SimulatedNode): void {
     const { name } = this.#member(node);
     this.#logFault(`reconnect: ${name}`);
@@ -210,6 +213,7 @@ export class Simulation {
     this.#activeFaults.add(() => this.#world.resume(member));
   }
 
+  /** Resumes a paused node, like SIGCONT. */
   resume(node: SimulatedNode): void {
     this.#world.resume(this.#member(node));
   }

@@ -14,6 +14,15 @@ import type { Channels, ChannelsOptions, User } from "./types.ts";
  * `live`, then `attach` it to an HTTP server. The clients of all nodes share their topics.
  *
  * @throws InvalidArgumentError, BusClosedError, LimitExceededError
+ * @example
+ * ```ts
+ * import { createServer } from "node:http";
+ * import { createChannels } from "rollcall/channels";
+ *
+ * createChannels(node, { connect: () => ({ id: "guest" }) })
+ *   .channel("room:*", { presence: true, join: ({ key }) => key === "lobby" })
+ *   .attach(createServer().listen(4000));
+ * ```
  */
 export function createChannels<U extends User>(
   node: ClusterNode,

@@ -63,6 +63,7 @@ export type ConnectRequest = {
   token?: string;
   /** The query parameters. Nested ones keep their brackets, as in `a[b]`. */
   params: Record<string, string>;
+  /** The headers of the HTTP request. */
   headers: IncomingHttpHeaders;
   /** The remote address of the socket, which behind a proxy is the proxy's. It is never taken from a header. */
   address: string;
@@ -122,12 +123,14 @@ type Audience<R> = [R] extends [never]
   ? { broadcast: Send<unknown> }
   : [R] extends [{ emits: infer O }]
     ? Removal & {
+        /** Sends an event to all clients in the topic, on all nodes, like `broadcast` in a handler. */
         broadcast: Send<O>;
         /** Sends an event to this user's clients in the topic, on all nodes, at most once. It is not recorded in the history. */
         send<E extends keyof O>(userId: string, event: E, payload: O[E]): Promise<void>;
       }
     : Removal;
 
+/** The options of `createChannels`. */
 export interface ChannelsOptions<U> {
   /**
    * Authenticates a client. To refuse it, return undefined, or throw an error with the `code` `REFUSED`, whose message reaches the
@@ -156,6 +159,7 @@ export interface ChannelsOptions<U> {
    * cookies to another origin only if the page is listed.
    */
   origins?: readonly string[] | undefined;
+  /** Overrides single limits. `ChannelLimits` gives the defaults. */
   limits?:
     | ({ [L in keyof ChannelLimits]?: number | undefined } & Record<string, number | undefined>)
     | undefined;
@@ -188,20 +192,20 @@ export interface Channels<U, A> extends AsyncDisposable {
   >(
     pattern: P,
     options: {
-      /** The events that clients may push, each with the schema of its input. */
+      /** The events that clients may push, each with the schema of its input. Default: none. */
       accepts?: I;
       /** The events that the server sends. Clients get the output of the schema. */
       emits?: O;
       /**
-       * Keeps recent broadcasts, so that a client that reconnects gets those it missed, or a `reset`. A burst over `historyBytes` can
-       * also cause a `reset` on nodes that lag. Payloads must be objects, not arrays.
+       * Keeps recent broadcasts, so that a client that reconnects gets those it missed, or a `reset`. A burst over `historyBytes`
+       * can also cause a `reset` on nodes that lag. Payloads must be objects, not arrays. Default: false.
        */
       history?: boolean;
       /** With `history`, a client may ask for up to this many of the last messages after each `reset`. Default: 0. */
       recent?: number;
       /**
        * Tracks each client under `user.id`, and sends the topic's presences to all of them. A synchronous schema describes the
-       * metadata. If it refuses `{}`, a client is listed from its first `track`.
+       * metadata. If it refuses `{}`, a client is listed from its first `track`. Default: false.
        */
       presence?: M;
       /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
@@ -240,10 +244,11 @@ export interface Channels<U, A> extends AsyncDisposable {
     options: {
       /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
       join(visit: Visit<U> & Track<M extends false ? never : Meta<M, "input">>): Maybe<boolean>;
+      /** The name of the read whose value clients see. */
       read: R;
-      /** The arguments of the read. Each distinct list costs one watch per node. */
+      /** The arguments of the read. Each distinct list costs one watch per node. Default: no arguments. */
       args?(visit: Visit<U>): [...Args<Remote<D>[R]>];
-      /** The calls that clients may make. They get `(self, input, user)`. */
+      /** The calls that clients may make. They get `(self, input, user)`. Default: none. */
       calls?: C[];
       /** As for `channel`. */
       presence?: M;
@@ -284,6 +289,7 @@ export interface Channels<U, A> extends AsyncDisposable {
    */
   close(): Promise<void>;
 
+  /** Returns the current sizes and the counters of this node. */
   stats(): ChannelStats;
 
   /** Only a type, for `connect<typeof app>()` in the client. */

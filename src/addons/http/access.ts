@@ -7,8 +7,11 @@ import { isSameSecret } from "./secrets.ts";
 /** The permission level of a token. `write` includes `read`, and `admin` includes both. */
 export type AccessScope = "read" | "write" | "admin";
 
+/** A bearer token and its permission. */
 export interface AccessToken {
+  /** What a client with this token may do. */
   readonly scope: AccessScope;
+  /** At least 16 printable characters, without commas, and with equals signs only at the end. */
   readonly token: string;
 }
 
@@ -37,7 +40,11 @@ const SCOPED_TOKEN = /^([^=]*)=([^=]+=*)$/;
 const BEARER = /^bearer +(\S+)$/i;
 const EXPECTED_TOKENS = `one token (with all rights), or several such as "read=…,write=…,admin=…". A token has at least ${MIN_TOKEN_CHARS} printable characters, no commas, and equals signs only at its end`;
 
-/** Parses the format of `ROLLCALL_TOKEN`: `read=…,admin=…`, or a single admin token. */
+/**
+ * Parses the format of `ROLLCALL_TOKEN`: `read=…,admin=…`, or a single admin token.
+ *
+ * @throws InvalidArgumentError for an unknown permission or a malformed token
+ */
 export function parseTokens(text: string): readonly AccessToken[] {
   return text.split(",").map((part) => {
     const [, scope = "admin", token = part] = SCOPED_TOKEN.exec(part.trim()) ?? [];

@@ -6,39 +6,41 @@ import { maxHeapBytes } from "../../kernel/memory/heap.ts";
  */
 export interface ServiceLimits {
   /**
-   * Maximum size of a request body, also after decompression. The node's `messageBytes` and `metadataBytes` also apply to messages
-   * and metadata.
+   * Maximum size of a request body, also after decompression. The node's `messageBytes` and `metadataBytes` also apply to
+   * messages and metadata. Default: 1 MiB.
    */
   readonly bodyBytes: number;
-  /** Maximum size of a request's headers. */
+  /** Maximum size of a request's headers. Default: 16 KiB. */
   readonly headerBytes: number;
-  /** How long a client may take to send a request, in milliseconds. */
+  /** How long a client may take to send a request, in milliseconds. Default: 30,000. */
   readonly requestMs: number;
   /**
    * How long a connection may be idle, in milliseconds. Keep it above the load balancer's idle timeout to avoid sporadic 502
-   * errors.
+   * errors. Default: 75,000.
    */
   readonly keepAliveMs: number;
   /**
-   * Maximum open connections. Further connections are closed immediately. The same limit applies separately to requests forwarded
-   * to other servers of the cluster, and to requests forwarded from them.
+   * Maximum open connections. Further connections are closed immediately. The same limit applies separately to requests
+   * forwarded to other servers of the cluster, and to requests forwarded from them. Default: 20,000.
    */
   readonly connections: number;
-  /** Rate limit per client address: the sustained rate, and the burst size. It also applies to WebSocket messages. */
+  /** The sustained rate of requests per client address. It also applies to WebSocket messages. Default: 5,000. */
   readonly requestsPerSecond: number;
+  /** The burst size of that rate limit. Default: 10,000. */
   readonly requestBurst: number;
-  /** Maximum open sessions. */
+  /** Maximum open sessions. Default: 10,000. */
   readonly sessions: number;
   /**
    * Maximum total of names, strict names, memberships and monitors per session, including pending requests. Names that others
-   * register for the session count with a delay.
+   * register for the session count with a delay. Default: 10,000.
    */
   readonly holdings: number;
   /**
-   * Maximum number and size of the events queued for a session's client. Beyond it, messages are dropped and counted, and calls
-   * fail.
+   * Maximum number of events queued for a session's client. Beyond it, messages are dropped and counted, and calls fail.
+   * Default: 1,000.
    */
   readonly inboxEvents: number;
+  /** Like `inboxEvents`, for the total size of the events. Default: 4 MiB. */
   readonly inboxBytes: number;
   /**
    * Maximum size of all sessions' queued events. Beyond it, each session gets only its share: this limit divided by `sessions`.
@@ -47,26 +49,32 @@ export interface ServiceLimits {
    * more until memory is short.
    */
   readonly totalInboxBytes: number;
-  /** Maximum calls that a session's client has not answered yet. */
+  /** Maximum calls that a session's client has not answered yet. Default: 1,000. */
   readonly pendingReplies: number;
-  /** How long a session's client has to answer a call, in milliseconds. */
+  /** How long a session's client has to answer a call, in milliseconds. Default: 30,000. */
   readonly replyMs: number;
-  /** Maximum open `/v1/watch` streams. */
+  /** Maximum open `/v1/watch` streams. Default: 10,000. */
   readonly watchers: number;
   /**
-   * Changes retained per watched table, for slow clients and those that resume with `Last-Event-ID`. A client further behind gets
-   * a resync.
+   * Changes retained per watched table, for slow clients and those that resume with `Last-Event-ID`. A client further behind
+   * gets a resync. Default: 10,000.
    */
   readonly watchLog: number;
   /** Maximum size of the retained changes of all tables together. Default: 1/16 of the heap limit. */
   readonly watchLogBytes: number;
-  /** How long a stream's client may leave written data unread, in milliseconds. The stream is then closed. */
+  /** How long a stream's client may leave written data unread, in milliseconds. The stream is then closed. Default: 30,000. */
   readonly stallMs: number;
-  /** Lifetime of a session's event stream, in milliseconds. The client must then reconnect, which proves that it is alive. */
+  /**
+   * Lifetime of a session's event stream, in milliseconds. The client must then reconnect, which proves that it is alive.
+   * Default: 300,000.
+   */
   readonly streamMs: number;
-  /** Maximum unsent bytes per WebSocket, on top of `inboxBytes`. Beyond their sum, it closes and the session's grace period begins. */
+  /**
+   * Maximum unsent bytes per WebSocket, on top of `inboxBytes`. Beyond their sum, it closes and the session's grace period
+   * begins. Default: 4 MiB.
+   */
   readonly socketBytes: number;
-  /** Maximum pending calls, registrations and lookups on one node. */
+  /** Maximum pending calls, registrations and lookups on one node. Default: 10,000. */
   readonly waits: number;
 }
 

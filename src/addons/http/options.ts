@@ -30,9 +30,12 @@ export interface ServiceOptions {
   readonly port?: number | undefined;
   /** Bearer tokens and their permissions. Default: none; on loopback, any client may then read and write, but not evict names or use the routes for states. */
   readonly tokens?: readonly AccessToken[] | undefined;
-  /** The scopes that clients may use, besides `default`. The service opens them on the node. */
+  /** The scopes that clients may use, besides `default`. The service opens them on the node. Default: none. */
   readonly scopes?: readonly string[] | undefined;
-  /** Host names that clients may use for the service, besides `localhost`. If empty and `tokens` is set, any name is accepted. */
+  /**
+   * Host names that clients may use for the service, besides `localhost`. If empty and `tokens` is set, any name is accepted.
+   * Default: none.
+   */
   readonly hosts?: readonly string[] | undefined;
   /** Origins of web pages that may use the service, such as `https://admin.example`. Default: only the service's own origin. */
   readonly origins?: readonly string[] | undefined;
@@ -48,7 +51,9 @@ export interface ServiceOptions {
   readonly waitForServices?: boolean | undefined;
   /** Also serves `/livez`, `/readyz` and `/metrics` on a port of their own, without tokens. Default: no such port. */
   readonly probes?: ProbeAddress | undefined;
+  /** Overrides single limits. `ServiceLimits` gives the defaults. */
   readonly limits?: { readonly [K in keyof ServiceLimits]?: number | undefined } | undefined;
+  /** Default: warnings and errors go to standard error. If the node uses `optionsFromEnvironment()`, `LOG_LEVEL` applies. */
   readonly logger?: Logger | undefined;
 }
 

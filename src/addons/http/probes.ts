@@ -10,6 +10,7 @@ import { WebSockets } from "./sessions/websocket.ts";
 export interface Probes extends AsyncDisposable {
   /** The base URL, such as `http://127.0.0.1:4790`. */
   readonly url: string;
+  /** The port that it listens on. */
   readonly port: number;
   /** Reports "not ready" from now on. `node.drain()` does so too: call this earlier to give load balancers time to notice. */
   leave(): void;

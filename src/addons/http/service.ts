@@ -36,6 +36,7 @@ import { WebSockets } from "./sessions/websocket.ts";
 export interface Service {
   /** The base URL, such as `http://127.0.0.1:4780`. */
   readonly url: string;
+  /** The port that it listens on. */
   readonly port: number;
   /** Where the port of the `probes` option listens. It closes with the service. */
   readonly probes?: { readonly url: string; readonly port: number } | undefined;
@@ -60,6 +61,13 @@ const CHECK_CLIENTS_MS = 1_000;
  * that at most the node's `limits.registerMs`.
  *
  * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
+ * @example
+ * ```ts
+ * import { startService } from "rollcall/http";
+ *
+ * const service = await startService(node, { port: 4780 });
+ * console.log("The live page is at", service.url);
+ * ```
  */
 export async function startService(
   node: ClusterNode,

@@ -6,6 +6,7 @@ export interface BridgeOptions {
   readonly connection: NonNullable<NatsBusOptions["connection"]>;
   /** Default: warnings and errors go to standard error. */
   readonly logger?: Logger | undefined;
+  /** Overrides single limits. `BridgeLimits` gives the defaults. */
   readonly limits?: BridgeLimits | undefined;
 }
 

@@ -63,10 +63,12 @@ export class RollcallAdapter extends Adapter {
     };
   }
 
+  /** Resolves with the number of reachable servers, including this one. */
   override async serverCount(): Promise<number> {
     return this.#serverCount();
   }
 
+  /** Called by Socket.IO when the namespace closes. Closing the main namespace closes the adapter of the whole server. */
   override close(): Promise<void> | undefined {
     // The main namespace closes only with its server. Others also close when they are dynamic and empty.
     if (this.#name === "/") return this.#hub.close();
@@ -76,6 +78,7 @@ export class RollcallAdapter extends Adapter {
     return undefined;
   }
 
+  /** Implements `socket.join()`. See the option `waitForJoins` for the returned promise. */
   override addAll(id: string, rooms: Set<string>): Promise<void> {
     // A socket can finish connecting after its dynamic namespace was closed.
     if (!this.sids.has(id) || rooms.has(id)) this.#register();
@@ -90,6 +93,7 @@ export class RollcallAdapter extends Adapter {
     return new LazyJoin(() => this.#hub.joins.wait(this.nsp.sockets.get(id)));
   }
 
+  /** Implements `socket.leave()`. */
   override del(id: string, room: string): void {
     const session = this.#sessionOf(id);
     if (session?.state === "connected") this.#hub.recovery?.change(session, "leave", room);
@@ -97,6 +101,7 @@ export class RollcallAdapter extends Adapter {
     this.#hub.changed(this.#name, room, id);
   }
 
+  /** Called by Socket.IO to remove a socket from all its rooms. */
   override delAll(id: string): void {
     const session = this.#sessionOf(id);
     const rooms = this.sids.get(id);
@@ -105,6 +110,7 @@ export class RollcallAdapter extends Adapter {
     for (const room of [null, ...(rooms ?? [])]) this.#hub.changed(this.#name, room, id);
   }
 
+  /** Implements `io.to(room).emit()`. Errors go to `onError`. */
   override broadcast(packet: Packet, options: BroadcastOptions): void {
     const hub = this.#hub;
     try {
@@ -158,6 +164,7 @@ export class RollcallAdapter extends Adapter {
     });
   }
 
+  /** Implements `io.fetchSockets()`. Rejects if a server does not answer within the timeout (default: 5 s). */
   override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
     const remote = options.flags?.local
       ? []
@@ -166,22 +173,27 @@ export class RollcallAdapter extends Adapter {
     return (await Promise.all([...local, remote])).flat();
   }
 
+  /** Implements `io.socketsJoin()`. */
   override addSockets(options: BroadcastOptions, rooms: string[]): void {
     this.#command("join", options, rooms);
   }
 
+  /** Implements `io.socketsLeave()`. */
   override delSockets(options: BroadcastOptions, rooms: string[]): void {
     this.#command("leave", options, rooms);
   }
 
+  /** Implements `io.disconnectSockets()`. */
   override disconnectSockets(options: BroadcastOptions, close: boolean): void {
     this.#command("disconnect", options, close);
   }
 
+  /** Implements `io.serverSideEmit()`. Errors go to `onError`. */
   override serverSideEmit(args: unknown[]): void {
     this.#hub.guard(() => this.#hub.serverSideEmit(this.#name, args));
   }
 
+  /** Called by Socket.IO to keep the session of a disconnected client for connection state recovery. */
   override persistSession({ data, sid }: { sid: string; data: unknown }): void {
     const session = this.#sessionOf(sid);
     if (session !== undefined) this.#hub.recovery?.park(session, data);
@@ -190,6 +202,7 @@ export class RollcallAdapter extends Adapter {
     if (socket !== undefined) socket.leave = () => undefined;
   }
 
+  /** Called by Socket.IO when a client returns. Resolves with null if its session cannot be recovered. */
   override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
     const { recovery } = this.#hub;
     const session = this.#hub.handedOver

@@ -15,6 +15,14 @@ interface Server {
  * With a Socket.IO that lacks what the adapter needs, `new Server()` or `io.adapter()` throws `NotSupportedError`.
  *
  * @throws InvalidArgumentError
+ * @example
+ * ```ts
+ * import { createAdapter } from "rollcall/socket.io";
+ * import { Server } from "socket.io";
+ *
+ * const io = new Server(3000, { adapter: createAdapter(node) });
+ * io.to("room:42").emit("news", "hello");
+ * ```
  */
 export function createAdapter(
   node: ClusterNode,

@@ -52,11 +52,13 @@ export class EmitterTarget {
     this.#flags = flags;
   }
 
+  /** Returns the same selection in another namespace. The leading `/` is optional. */
   of(namespace: string): EmitterTarget {
     const name = namespace.startsWith("/") ? namespace : `/${namespace}`;
     return new EmitterTarget(this.#router, [name, this.#target[1], this.#target[2]], this.#flags);
   }
 
+  /** Returns a selection of the sockets in these rooms, or in the rooms of earlier `to` calls. */
   to(rooms: Rooms): EmitterTarget {
     return new EmitterTarget(
       this.#router,
@@ -65,10 +67,12 @@ export class EmitterTarget {
     );
   }
 
+  /** The same as `to`. */
   in(rooms: Rooms): EmitterTarget {
     return this.to(rooms);
   }
 
+  /** Returns the selection without the sockets in these rooms. */
   except(rooms: Rooms): EmitterTarget {
     return new EmitterTarget(
       this.#router,
@@ -77,10 +81,12 @@ export class EmitterTarget {
     );
   }
 
+  /** The same selection, whose events may be dropped for a client that is not ready to receive them. */
   get volatile(): EmitterTarget {
     return new EmitterTarget(this.#router, this.#target, { ...this.#flags, volatile: true });
   }
 
+  /** Returns the same selection, with Socket.IO's `compress` flag set to this value. */
   compress(compress: boolean): EmitterTarget {
     return new EmitterTarget(this.#router, this.#target, { ...this.#flags, compress });
   }
@@ -90,14 +96,23 @@ export class EmitterTarget {
     return new EmitterTarget(this.#router, this.#target, { ...this.#flags, timeout });
   }
 
-  /** @throws InvalidArgumentError for a reserved event name, or a callback */
+  /**
+   * Sends an event to the selected sockets. Errors in sending go to `onError`.
+   *
+   * @throws InvalidArgumentError for a reserved event name, or a callback
+   */
   emit(event: string, ...args: unknown[]): true {
     checkEvent(event, args);
     this.#send(() => this.#router.emit(this.#target, this.#flags, [event, ...args]));
     return true;
   }
 
-  /** Resolves with the clients' acknowledgements. @throws TimeoutError, with those that arrived in `responses` */
+  /**
+   * Sends an event, and resolves with the clients' acknowledgements.
+   *
+   * @throws TimeoutError, with those that arrived in `responses`
+   * @throws InvalidArgumentError like `emit`
+   */
   async emitWithAck(event: string, ...args: unknown[]): Promise<unknown[]> {
     checkEvent(event, args);
     const timeout = this.#flags.timeout ?? REQUEST_MS;
@@ -113,18 +128,22 @@ export class EmitterTarget {
     return responses;
   }
 
+  /** Adds the selected sockets to these rooms. Errors go to `onError`. */
   socketsJoin(rooms: Rooms): void {
     this.#send(() => this.#router.command("join", this.#target, [rooms].flat()));
   }
 
+  /** Removes the selected sockets from these rooms. Errors go to `onError`. */
   socketsLeave(rooms: Rooms): void {
     this.#send(() => this.#router.command("leave", this.#target, [rooms].flat()));
   }
 
+  /** Disconnects the selected sockets. With `close` (default: false), it also closes their connections. Errors go to `onError`. */
   disconnectSockets(close = false): void {
     this.#send(() => this.#router.command("disconnect", this.#target, close));
   }
 
+  /** Resolves with the details of the selected sockets. Rejects if a server does not answer within the `timeout`. */
   fetchSockets(): Promise<SocketDetails[]> {
     if (this.#router.mesh.isClosed) this.#router.settings.onError(new Error(CLOSED));
     return this.#router.fetchSockets(this.#target, this.#flags.timeout) as Promise<SocketDetails[]>;
@@ -179,6 +198,7 @@ export class Emitter extends EmitterTarget implements AsyncDisposable {
     return this.flushed().finally(() => this.#router.leave());
   }
 
+  /** The same as `close()`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }

@@ -5,6 +5,7 @@ import { maxHeapBytes } from "../../kernel/memory/heap.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 
+/** The options of `createEmitter`. */
 export interface EmitterOptions {
   /** Separates Socket.IO applications in one cluster. Default: `default`. */
   readonly key?: string | undefined;
@@ -16,8 +17,12 @@ export interface EmitterOptions {
   readonly onError?: ((error: unknown) => void) | undefined;
 }
 
+/** The options of `createAdapter`. */
 export interface AdapterOptions extends EmitterOptions {
-  /** Return false for rooms that other servers should not track. Emits to these go to all servers. Use the same function everywhere. */
+  /**
+   * Return false for rooms that other servers should not track. Emits to these go to all servers. Use the same function
+   * everywhere. Default: all rooms are tracked.
+   */
   readonly announce?: ((room: string, namespace: string) => boolean) | undefined;
   /** Total size of the events and the absent clients' data that are kept for connection state recovery. Default: 1/16 of the heap limit. */
   readonly recoveryBytes?: number | undefined;
@@ -32,6 +37,7 @@ export interface AdapterOptions extends EmitterOptions {
   readonly migration?: Migration | undefined;
 }
 
+/** The option `migration` of `createAdapter`. */
 export interface Migration {
   /** The previous value of Socket.IO's `adapter` option. */
   readonly from: ((nsp: never) => object) | (new (nsp: never) => object);

@@ -13,6 +13,7 @@ import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
 import type { HostHandover } from "./succession.ts";
 import { Takeover } from "./takeover.ts";
 
+/** The options of `embeddedBus`. */
 export interface EmbeddedBusOptions {
   /** The TCP port on 127.0.0.1 that the nodes of this machine share. Default 4229. */
   readonly port?: number | undefined;
@@ -26,6 +27,7 @@ export interface EmbeddedBus extends Bus {
    * @param begin called when a node becomes the host
    */
   serving(begin: BeginService): EmbeddedBus;
+  /** Like `Bus.connect`. If no node hosts the broker, this one starts it. */
   connect(options: BusConnectOptions): Promise<EmbeddedConnection>;
 }
 

@@ -12,6 +12,7 @@ import type { TlsSetting } from "./tls.ts";
 /** `false`, typed so that a program can still read `options.tls?.caFile`. */
 type NoTls = false & { readonly [K in keyof TlsOptions]?: undefined };
 
+/** The options of `natsBus`. Set at most one way to log in. */
 export interface NatsBusOptions {
   /**
    * One or more servers, as `host`, `host:port` or `nats://host:port`, in an array or separated by commas. A user and password
@@ -28,8 +29,11 @@ export interface NatsBusOptions {
   readonly credentialsFile?: string | undefined;
   /** An NKey seed: it starts with `SU`. */
   readonly nkeySeed?: string | undefined;
+  /** A token to log in with. */
   readonly token?: string | undefined;
+  /** A user name to log in with. */
   readonly user?: string | undefined;
+  /** The password of `user`, which must also be set. Default: empty. */
   readonly pass?: string | undefined;
   /** An authenticator of package `nats`. It is called at each connect. */
   readonly authenticator?: Authenticator | undefined;

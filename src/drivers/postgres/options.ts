@@ -3,6 +3,7 @@ import { checkBusOptions } from "../../clients/options.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import type { PostgresPool } from "./connections.ts";
 
+/** The options of `postgresObjects`. */
 export interface PostgresObjectsOptions {
   /**
    * The table for the objects: a name such as `rollcall_object` (the default), or `shop.object` in an existing schema. Each part

@@ -12,6 +12,14 @@ import { RedisLeaseStore } from "./leases/store.ts";
  * @param servers an odd number of URLs, 1 to 7, as `redis://user:password@host:port/database`, or `rediss://` for TLS. Every node
  * must list them in the same order.
  * @throws InvalidArgumentError if a server or an option is invalid. The message names it and never contains a password.
+ * @example
+ * ```ts
+ * import { natsBus, startNode } from "rollcall";
+ * import { redisLeases } from "rollcall/redis";
+ *
+ * const leases = redisLeases(["redis://redis-1", "redis://redis-2", "redis://redis-3"]);
+ * const node = await startNode({ cluster: "shop", bus: natsBus(), leases });
+ * ```
  */
 export function redisLeases(
   servers: string | readonly string[],

@@ -8,9 +8,11 @@ import { hasMethod } from "../../kernel/validation/unknown-fields.ts";
 import { BucketFiles } from "./bucket.ts";
 import { S3ObjectStore } from "./store.ts";
 
+/** The options of `s3Objects`. */
 export interface S3ObjectsOptions {
   /** A client of `@aws-sdk/client-s3`. You create and destroy it. */
   readonly client: S3Client;
+  /** The name of an existing bucket. */
   readonly bucket: string;
   /** The prefix of all keys in the bucket. Clusters that share a bucket each need their own prefix. Default `rollcall/`. */
   readonly prefix?: string | undefined;

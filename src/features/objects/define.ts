@@ -36,6 +36,17 @@ const REQUIRED = ["state", "calls"];
  * `node.object(type, key)` calls one from any node.
  *
  * @throws InvalidArgumentError
+ * @example
+ * ```ts
+ * import { defineObject, fileObjects } from "rollcall";
+ *
+ * const Counter = defineObject("counter", {
+ *   state: () => ({ count: 0 }),
+ *   calls: { add: (self, amount: number) => (self.state.count += amount) },
+ * });
+ * node.host(Counter, { store: fileObjects("data") });
+ * console.log(await node.object(Counter, "visits").add(1));
+ * ```
  */
 export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   name: string,
@@ -78,6 +89,8 @@ export function checked<S, In, Value, Out, Rest extends unknown[] = [], First = 
 /**
  * Refers to an object type by name, for a program that calls its objects without having their code: `objectNamed<typeof
  * List>("list")`.
+ *
+ * @throws InvalidArgumentError for an invalid name
  */
 export function objectNamed<D extends AnyObjectType>(name: string): D {
   return { name: checkText(name, "name", 200), definition: { calls: {} } } as unknown as D;

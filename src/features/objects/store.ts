@@ -22,6 +22,7 @@ export interface ObjectRecord {
   readonly state: Uint8Array;
 }
 
+/** The result of a successful `claim`. */
 export interface Claimed {
   /** The claim number, which was never issued before for this object. Only saves with the latest `turn` are accepted. */
   readonly turn: bigint;
@@ -39,6 +40,7 @@ export interface KeyQuery {
   readonly limit: number;
 }
 
+/** One page of the keys that have a state. */
 export interface KeyPage {
   /** May be short or empty although `next` is set. */
   readonly keys: readonly Key[];

@@ -7,6 +7,7 @@ import type { Key, ObjectStore } from "./store.ts";
 export interface Self<S> {
   /** The object's state. Change it in place or replace it. It is saved after the call, or rolled back if the call throws. */
   state: S;
+  /** The object's key. */
   readonly key: Key;
   /** The pid of this activation. It can join groups, hold names and be monitored. */
   readonly pid: Pid;
@@ -40,16 +41,21 @@ export interface Self<S> {
   end(options?: EndOptions): void;
 }
 
+/** The options of `self.end`. */
 export interface EndOptions {
+  /** Also deletes the object's state and remembered ids. Default: false. */
   readonly forget?: boolean | undefined;
 }
 
+/** The `calls` of a definition. */
 export type Calls<S> = Record<string, (self: Self<S>, ...args: never[]) => unknown>;
+/** The `reads` of a definition. */
 export type Reads<S> = Record<string, (state: Readonly<S>, ...args: never[]) => unknown>;
 
 /** The reason why an object stops gracefully, as passed to `onStop`. */
 export type StopReason = "idle" | "moved" | "drained" | "ended";
 
+/** The second argument of `defineObject`. */
 export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
   /**
    * Creates the initial state of an object. Put it first in the definition, so that TypeScript can infer the state's type for the
@@ -75,6 +81,10 @@ export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
   readonly schema?: StandardSchema<unknown, S> | undefined;
   /** The version of the state's format: a whole number, 1 by default. `upgrade` converts states of older versions to this one. */
   readonly version?: number | undefined;
+  /**
+   * Converts a stored state of the older version `from` to `version`, in one step, and returns it. Without this hook, an older
+   * state fails to load. A state of a newer version always does.
+   */
   readonly upgrade?: ((state: unknown, from: number) => S | PromiseLike<S>) | undefined;
   /** If true, leases guarantee at most one owner at any instant. Default: false, so each side of a network split has an owner. */
   readonly strict?: boolean | undefined;
@@ -87,6 +97,7 @@ export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
    * other.
    */
   readonly merge?: ((mine: S, theirs: S) => S | PromiseLike<S>) | undefined;
+  /** Runs each time the object starts, before its first call. */
   readonly onStart?: ((self: Self<S>) => unknown) | undefined;
   /**
    * Runs when the alarm is due. If it throws or its node dies, it runs again, even after `self.save()`, unless it had saved another
@@ -138,6 +149,7 @@ export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
   readonly definition: CallableDefinition<S, C, R>;
 }
 
+/** The options of `node.object`, for each call of the handle. The default timeout is `limits.callMs`. */
 export interface ObjectCallOptions extends WaitingOptions {
   /**
    * An idempotency key. A call with an `id` is retried until its timeout, and changes the state only once. The object saves the
@@ -186,8 +198,9 @@ export type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : nev
 /** A watched value. `stale` has the last known value, if any. `refused` is final: the read threw an error with `code: "REFUSED"`. */
 export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
 
+/** The options of `node.watch`. */
 export interface ObjectWatchOptions<A> {
-  /** The arguments of the read. */
+  /** The arguments of the read. Default: none. */
   readonly args?: A | undefined;
   /** Aborting this signal ends the watch. */
   readonly signal?: AbortSignal | undefined;
@@ -212,6 +225,7 @@ export interface ObjectWatch<T> extends WatchIterator<Seen<T>> {
   refresh(): Promise<Seen<T>>;
 }
 
+/** The options of `node.host`. */
 export interface HostOptions {
   /** Where states are kept. Default: in memory only, so that they are handed over when a node drains but lost in a crash. */
   readonly store?: ObjectStore | undefined;

@@ -44,10 +44,28 @@ export function createPubSub<Input, Output>(
   node: ClusterNode,
   options: TypedPubSubOptions<Input, Output>,
 ): PubSub<Input, Output>;
+/**
+ * Creates a pub-sub with a schema for each topic. It lasts as long as the node.
+ *
+ * @throws InvalidArgumentError, BusClosedError
+ */
 export function createPubSub<Schemas extends Readonly<Record<string, StandardSchema>>>(
   node: ClusterNode,
   options: PubSubOptionsByTopic<Schemas>,
 ): PubSubByTopic<Schemas>;
+/**
+ * Creates a pub-sub with untyped messages. It lasts as long as the node. Pub-subs with the same name share topics.
+ *
+ * @throws InvalidArgumentError, BusClosedError
+ * @example
+ * ```ts
+ * import { createPubSub } from "rollcall";
+ *
+ * const pubsub = createPubSub(node);
+ * pubsub.subscribe("news", (message) => console.log(message));
+ * pubsub.broadcast("news", { title: "hello" });
+ * ```
+ */
 export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub;
 export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub {
   return getFactory(node, PUBSUB_FACTORY, "node", "startNode")(options) as PubSub;
@@ -99,6 +117,14 @@ function routerOf(parts: NodeParts): BusRouter {
  * Creates a presence tracker for the topics of a pub-sub.
  *
  * @throws InvalidArgumentError, BusClosedError
+ * @example
+ * ```ts
+ * import { createPresence, createPubSub } from "rollcall";
+ *
+ * const presence = createPresence(createPubSub(node));
+ * presence.track(node.spawn(), "room:42", "ada", { status: "online" });
+ * console.log(Object.keys(presence.list("room:42")));
+ * ```
  */
 export function createPresence(pubsub: PubSub<never, unknown>): Presence {
   return getFactory(pubsub, PRESENCE_FACTORY, "pubsub", "createPubSub")() as Presence;

@@ -9,13 +9,14 @@ import type { PresenceEvent, PresenceMeta, Presences } from "./presence.ts";
  */
 export type Routing = "table" | "bus";
 
+/** The options of `createPubSub`. */
 export interface PubSubOptions {
   /** Pub-subs with the same name in a cluster share topics. 1 to 64 letters, digits, dashes and underscores. Default: `default`. */
   readonly name?: string | undefined;
   /**
-   * Message schemas. A message is validated when it is sent and again when it arrives, so a node with different schemas does no
-   * harm. Subscribers receive the schema's output. All nodes should use the same schemas. A schema gets a copy of the message,
-   * which it may mutate. If it throws, or its output cannot be sent, the sender gets an error.
+   * Message schemas. A message is validated when it is sent and again when it arrives, so a node with different schemas does
+   * no harm. Subscribers receive the schema's output. All nodes should use the same schemas. A schema gets a copy of the
+   * message, which it may mutate. If it throws, or its output cannot be sent, the sender gets an error. Default: none.
    */
   readonly messages?: TopicSchemas | undefined;
   /** Must be the same on all nodes. Default: `"table"`. Choose `"bus"` for millions of topics, such as one per user. */
@@ -24,11 +25,13 @@ export interface PubSubOptions {
 
 /** Options with one schema for all topics. `Input` and `Output` are the schema's input and output types. */
 export interface TypedPubSubOptions<Input, Output> extends PubSubOptions {
+  /** The schema of all messages. See `PubSubOptions.messages`. */
   readonly messages: StandardSchema<Input, Output>;
 }
 
 /** Options with a separate schema per topic. Topics that are not listed have no schema. */
 export interface PubSubOptionsByTopic<Schemas> extends PubSubOptions {
+  /** The schemas, by topic. See `PubSubOptions.messages`. */
   readonly messages: Schemas & Readonly<Record<string, StandardSchema>>;
 }
 
@@ -44,6 +47,7 @@ export interface ListenerContext {
 /** Called with one message at a time. If it returns a promise, the next message waits until that promise settles. */
 export type Listener<Message = unknown> = (message: Message, context: ListenerContext) => unknown;
 
+/** The options of `pubsub.subscribe`. */
 export interface SubscribeOptions {
   /** Aborting this signal ends the subscription. */
   readonly signal?: AbortSignal | undefined;
@@ -79,28 +83,45 @@ export interface PubSub<Input = unknown, Output = Input> {
    * starts with `messages`); LimitExceededError like `publish`
    */
   broadcast(topic: string, message: Input): void;
-  /** Sends a message to all subscribers except `from`, which is a process of this node or a subscription. */
+  /**
+   * Sends a message to all subscribers except `from`, which is a process of this node or a subscription.
+   *
+   * @throws InvalidArgumentError, LimitExceededError like `broadcast`
+   */
   broadcastFrom(from: PidLike | Subscription, topic: string, message: Input): void;
-  /** Sends a message to the subscribers on this node. */
+  /**
+   * Sends a message to the subscribers on this node.
+   *
+   * @throws InvalidArgumentError like `broadcast`
+   */
   localBroadcast(topic: string, message: Input): void;
-  /** Sends a message to the subscribers on the given node. Does nothing if that node is unknown. */
+  /**
+   * Sends a message to the subscribers on the given node. Does nothing if that node is unknown.
+   *
+   * @throws InvalidArgumentError, LimitExceededError like `broadcast`
+   */
   directBroadcast(node: NodeId, topic: string, message: Input): void;
 }
 
 /** A pub-sub with per-topic schemas. A topic given as a string literal has its schema's types; other topics accept any message. */
 export interface PubSubByTopic<Schemas> extends PubSub {
+  /** Like {@link PubSub.subscribe}. The listener gets the output type of the topic's schema. */
   subscribe<Topic extends string>(
     topic: Topic,
     to: PidLike | Listener<OutputOf<Schemas, Topic>>,
     options?: SubscribeOptions,
   ): Subscription;
+  /** Like {@link PubSub.broadcast}, with the input type of the topic's schema. */
   broadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
+  /** Like {@link PubSub.broadcastFrom}, with the input type of the topic's schema. */
   broadcastFrom<Topic extends string>(
     from: PidLike | Subscription,
     topic: Topic,
     message: InputOf<Schemas, Topic>,
   ): void;
+  /** Like {@link PubSub.localBroadcast}, with the input type of the topic's schema. */
   localBroadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
+  /** Like {@link PubSub.directBroadcast}, with the input type of the topic's schema. */
   directBroadcast<Topic extends string>(node: NodeId, topic: Topic, message: InputOf<Schemas, Topic>): void;
 }
 
@@ -132,13 +153,17 @@ export interface Presence {
   /** Stops tracking a process under one key, in one topic, or in all topics. Does nothing if it is not tracked. */
   untrack(pid: PidLike, topic?: string, key?: string): void;
   /**
-   * With `routing: "bus"`, this node must track or watch the topic. The presences of other nodes arrive shortly after the first
-   * `track`, at the latest with `node.settled()`.
+   * Returns the topic's presences by key, as known to this node. With `routing: "bus"`, this node must track or watch the
+   * topic. The presences of other nodes arrive shortly after the first `track`, at the latest with `node.settled()`.
    *
    * @throws NotLoadedError if the bus routes the topic, and this node neither tracks it nor has had the first event of a watch
    */
   list<Meta = unknown>(topic: string): Presences<Meta>;
-  /** @throws NotLoadedError like `list` */
+  /**
+   * Returns the presences of one key in the topic, one for each process.
+   *
+   * @throws NotLoadedError like `list`
+   */
   getByKey<Meta = unknown>(topic: string, key: string): readonly (PresenceMeta & Meta)[];
   /**
    * Like `list`, but works on any node. With `routing: "bus"` it asks the other nodes, unless the topic is loaded.
@@ -150,6 +175,8 @@ export interface Presence {
   /**
    * Yields the current presences as a `state` event, then one diff for each batch of simultaneous changes. A reader that falls
    * behind gets a `resync` event.
+   *
+   * @throws LimitExceededError over `limits.watches`
    */
   watch(topic: string, options?: WatchOptions): WatchIterator<PresenceEvent>;
 }

@@ -33,6 +33,7 @@ export interface Running<T> {
   readonly stop?: () => T | Promise<T>;
 }
 
+/** The options of `node.singleton`. */
 export interface SingletonOptions {
   /**
    * Uses a lease, so that two instances never run at once. Default: false, where each side of a network split runs one. When the

@@ -22,6 +22,19 @@ export interface DefinedErrorClass<Data> {
  * @param code 1 to 64 letters, digits, `_`, `.` or `-`, and none of Rollcall's own codes. Browsers see the message of `REFUSED`.
  * @param message returns the error's message. Default: the code.
  * @throws InvalidArgumentError
+ * @example
+ * ```ts
+ * import { defineError } from "rollcall";
+ *
+ * const OutOfStock = defineError<{ sku: string }>("OUT_OF_STOCK");
+ * const stock = node.spawn((sku: string) => {
+ *   throw new OutOfStock({ sku });
+ * });
+ * await node.call(stock, "tea").catch((error: unknown) => {
+ *   if (!(error instanceof OutOfStock)) throw error;
+ *   console.log("Sold out:", error.data.sku);
+ * });
+ * ```
  */
 export function defineError<Data = void>(
   code: string,

@@ -5,9 +5,13 @@ import { runCaught } from "../user-code.ts";
 
 /** The logger that a node writes to. A pino logger fits this interface. */
 export interface Logger {
+  /** Logs a detail that helps with debugging. */
   debug(details: object, message: string): void;
+  /** Logs a normal event. */
   info(details: object, message: string): void;
+  /** Logs a problem that may need attention. */
   warn(details: object, message: string): void;
+  /** Logs a failure. */
   error(details: object, message: string): void;
 }
 

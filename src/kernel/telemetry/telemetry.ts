@@ -33,6 +33,7 @@ export interface TelemetrySpan {
   rename?(operation: Operation): void;
   /** Links to the span with this `context`, because both wait for the same request to a store. */
   link?(context: string): void;
+  /** Ends the span. `failure` is undefined if the operation succeeded. */
   end(failure: { readonly code: string; readonly error: unknown } | undefined): void;
 }
 

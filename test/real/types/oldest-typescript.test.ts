@@ -60,6 +60,13 @@ test("declarations, doc samples and hand-made contexts compile on TypeScript 5.2
     .map((name) => join("docs", name));
   const samples = writeDocSamples(pages, programs.folder);
   expect(samples.length).toBeGreaterThan(20);
+  const sources = readdirSync("src", { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".ts"))
+    .map((name) => join("src", name));
+  const examples = writeDocSamples(sources, programs.folder).filter((file) => !samples.includes(file));
+  expect(examples.length).toBeGreaterThan(20);
+  const tags = sources.flatMap((file) => readFileSync(file, "utf8").match(/\* @example\b/g) ?? []);
+  expect(examples, "Each @example needs one ts code block").toHaveLength(tags.length);
   const channels = Object.entries(CHANNEL_PROGRAMS)
     .filter(([name]) => name.endsWith(".ts"))
     .map(([name, code]) => programs.write(name, code));
@@ -73,7 +80,7 @@ test("declarations, doc samples and hand-made contexts compile on TypeScript 5.2
     return programs.write(file.replaceAll("/", "-"), code.replace('"vitest"', '"./vitest.js"'));
   });
   typeTests.push(programs.write("augmented-meta.ts", AUGMENTED_META));
-  expect(compile([...entryPoints, ...samples, ...channels, ...typeTests])).toBe("");
+  expect(compile([...entryPoints, ...samples, ...examples, ...channels, ...typeTests])).toBe("");
 });
 
 test("the tsc command is the current compiler, although TypeScript 5.2 has one too", () => {

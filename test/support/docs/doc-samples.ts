@@ -22,13 +22,17 @@ export function documentedSettings(): { compilerOptions: object } {
   return JSON.parse(/\{ "compilerOptions".*/.exec(readFileSync("docs/api.md", "utf8"))?.[0] ?? "");
 }
 
-/** Saves each TypeScript sample of these pages as a module in the folder, and returns the files to compile. */
+/** Returns the Markdown of a page, or that of a source file's doc comments. */
+function markdownOf(page: string): string {
+  const text = readFileSync(page, "utf8");
+  return page.endsWith(".ts") ? text.replaceAll(/^ *\* ?/gm, "") : text;
+}
+
+/** Saves each TypeScript sample of these pages or source files as a module in the folder, and returns the files to compile. */
 export function writeDocSamples(pages: readonly string[], folder: string): readonly string[] {
   const files = new Map([[join(folder, "assumed.ts"), ASSUMED]]);
   for (const page of pages)
-    for (const [index, [, code = ""]] of [
-      ...readFileSync(page, "utf8").matchAll(/```ts\n(.*?)```/gs),
-    ].entries()) {
+    for (const [index, [, code = ""]] of [...markdownOf(page).matchAll(/```ts\n(.*?)```/gs)].entries()) {
       // That page's fragments are parts of other samples. `CHANNEL_PROGRAMS` has them as whole programs.
       if (page.endsWith("channels.md") && !code.startsWith("import ")) continue;
       // A relative import means the page's first sample. `Document` is also a global of browsers.

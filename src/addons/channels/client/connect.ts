@@ -12,6 +12,14 @@ const SWEEP_SLACK = 64;
  * @typeParam App `typeof app`, where `app` is the server's result of `createChannels`
  * @param url the socket's path, such as `/socket`, or its http(s) or ws(s) URL. Several URLs are tried in turn.
  * @throws TypeError if a URL is invalid
+ * @example
+ * ```ts
+ * import { connect } from "rollcall/channels/client";
+ *
+ * const room = connect("/socket").channel("room:lobby");
+ * room.on("said", (payload) => console.log(payload));
+ * await room.push("say", { text: "hello" });
+ * ```
  */
 export function connect<App extends { routes: { topic: string } } = UntypedApp>(
   url: string | readonly string[],

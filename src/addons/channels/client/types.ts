@@ -60,16 +60,25 @@ export type Live<R> = R extends { value: infer V; calls: infer C }
     }
   : never;
 
+/** The options of `client.live`. */
 export interface HandleOptions {
-  /** If true, a joined handle joins again when its parameters change. A room without history may miss broadcasts meanwhile. */
+  /**
+   * If true, a joined handle joins again when its parameters change. A room without history may miss broadcasts meanwhile.
+   * Default: false.
+   */
   rejoin?: boolean | undefined;
 }
 
+/** The options of `client.channel`. */
 export interface RoomOptions extends HandleOptions {
-  /** How many of the last messages follow each `reset`, at most the route's `recent`. The largest number given for a topic holds. */
+  /**
+   * How many of the last messages follow each `reset`, at most the route's `recent`. The largest number given for a topic
+   * holds. Default: 0.
+   */
   recent?: number | undefined;
 }
 
+/** The options of `connect`. */
 export interface ConnectOptions {
   /** Called before each connection attempt, and before the login expires. If it throws or hangs, it is called again later. */
   token?(): string | undefined | Promise<string | undefined>;
@@ -108,6 +117,7 @@ export interface Client<App extends { routes: { topic: string } }> {
    * the last. A refused handle asks again at a new listener or a new connection.
    *
    * @param params given to the server's `join`, from the next join on. If they have changed, a refused handle asks again
+   * @throws TypeError if `recent` is not a whole number from 0
    */
   channel<T extends App["routes"]["topic"]>(
     topic: T,
@@ -120,6 +130,7 @@ export interface Client<App extends { routes: { topic: string } }> {
     params?: Record<string, unknown>,
     options?: HandleOptions,
   ): Live<Route<App["routes"], T>>;
+  /** The state of the connection, for example for an "offline" banner. */
   readonly connection: ConnectionStore;
   /**
    * Connects anew with a fresh `token()`, also after `close()`. Call it after a login or logout: handles forget their values, and

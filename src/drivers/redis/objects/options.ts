@@ -6,6 +6,7 @@ import { hasMethod, isRecord } from "../../../kernel/validation/unknown-fields.t
 import { readRedisAddress } from "../client/address.ts";
 import { OwnConnection, type RedisAccess, type RedisClient, UserClient } from "./access.ts";
 
+/** The options of `redisObjects`. */
 export interface RedisObjectsOptions {
   /**
    * Part of every key: `rollcall:objects:{<namespace>/<type>}:…`. Clusters that share a server each need their own namespace. 1

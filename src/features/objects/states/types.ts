@@ -11,6 +11,7 @@ export interface SavedState {
   readonly state: unknown;
 }
 
+/** The options of `states.list`. */
 export interface StateListOptions extends WaitingOptions {
   /** Only keys that start with this. Of an array key, the first string counts. */
   readonly prefix?: string | undefined;
@@ -20,12 +21,15 @@ export interface StateListOptions extends WaitingOptions {
   readonly limit?: number | undefined;
 }
 
+/** The options of `states.export`. By default, it exports all states. */
 export interface StateExportOptions extends WaitingOptions {
+  /** Only keys that start with this. Of an array key, the first string counts. */
   readonly prefix?: string | undefined;
   /** Only this object, if it has a state. Not together with `prefix`. */
   readonly key?: Key | undefined;
 }
 
+/** The options of `states.import`. */
 export interface StateImportOptions extends WaitingOptions {
   /** Replaces the states that objects already have. Default: false. */
   readonly overwrite?: boolean | undefined;
@@ -37,7 +41,9 @@ export interface StateImportOptions extends WaitingOptions {
   readonly onProgress?: ((done: number, total: number | undefined) => void) | undefined;
 }
 
+/** The result of `states.import`. */
 export interface StateImportResult {
+  /** Objects whose state was saved. */
   readonly imported: number;
   /** Objects that already had exactly this state, version and alarm. */
   readonly unchanged: number;

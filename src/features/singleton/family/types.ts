@@ -11,6 +11,7 @@ export interface KeyedRole<T> extends SingletonRole<T> {
 /** Any iterable of strings, except a single string. */
 export type KeyList = Iterable<string> & object;
 
+/** The options of `node.singletons`. */
 export interface SingletonsOptions extends SingletonOptions {
   /**
    * The keys that must have a job, or a function that returns them within `limits.registerMs`. Only the node that has taken part longest
@@ -23,6 +24,7 @@ export interface SingletonsOptions extends SingletonOptions {
   readonly rebalanceAfterMs?: number | undefined;
 }
 
+/** The result of `family.refresh`. */
 export interface RefreshResult {
   /** The error message of each listed key whose job has failed, and does not run. */
   readonly failed: ReadonlyMap<string, string>;
@@ -49,10 +51,12 @@ export type StartedFor<P extends Protocol, T> = ResultFor<P, T> | Promise<Result
 
 type ResultFor<P extends Protocol, T> =
   | {
+      /** Handles messages to the job's name. */
       readonly handle?: (
         message: P["message"],
         context: HandlerContext,
       ) => P["answer"] | PromiseLike<P["answer"]>;
+      /** Like `Running.stop`. */
       readonly stop?: () => T | Promise<T>;
     }
   | (() => T | Promise<T>)

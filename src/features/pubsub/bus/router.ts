@@ -63,6 +63,7 @@ export class BusRouter implements TopicTraffic {
   readonly #tick: Deadline;
   /** The attempts that are left for each node that was asked to repeat its presences. */
   readonly #resyncs = new Map<NodeId, number>();
+  readonly #roundWaits = new Set<Wait<void>>();
   readonly #flushes = new Set<Wait<void>>();
   /** Callbacks of `onReadyChange` that wait for a round to succeed, and those that have seen one. */
   readonly #notReady: ((isReady: boolean) => void)[] = [];
@@ -87,7 +88,11 @@ export class BusRouter implements TopicTraffic {
       onMessage: (subject, data, tag) => this.#receiver.receive(subject, data, tag),
       onRefusal: (refusal) => this.#refused(refusal),
       onOpened: () => this.sender.open(),
-      onOpenFailed: (cause) => this.#fail(() => notConnectedError(cause)),
+      onOpenFailed: (cause) => {
+        this.#fail(() => notConnectedError(cause));
+        // That ends only the current round, and some callers wait for a later one.
+        for (const wait of this.#roundWaits) wait.reject(notConnectedError(cause));
+      },
       onDisconnected: () => this.#suspend(),
       onReconnected: () => void this.#resume(),
       onIncompleteMove: () => {
@@ -184,7 +189,8 @@ export class BusRouter implements TopicTraffic {
         else if (!wait.settled) await pause(this.#parts.core.clock, MIN_RETRY_MS);
       }
     })();
-    return wait.promise;
+    this.#roundWaits.add(wait);
+    return wait.promise.finally(() => this.#roundWaits.delete(wait));
   }
 
   async flushed(options: WaitOptions): Promise<void> {

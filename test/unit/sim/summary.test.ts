@@ -59,7 +59,8 @@ test.each(Object.values(SIMULATORS))(
   "the $name simulator lists each of its coverage targets only once",
   ({ requiredCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
-    if (name === "network") expect(requiredCoveragePoints).toHaveLength(2);
+    if (name === "network" || name === "recovery") expect(requiredCoveragePoints).toHaveLength(2);
+    else if (name === "moves") expect(requiredCoveragePoints).toHaveLength(4);
     else expect(requiredCoveragePoints.length).toBeGreaterThan(5);
     expect(new Set(requiredCoveragePoints).size).toBe(requiredCoveragePoints.length);
   },

@@ -10,7 +10,7 @@ const MOVE_MS = 30_000;
  * At most this many jobs are between two hosts, so that calls do not wait for all jobs of a draining node to start. A job counts for a
  * limited time, because its `stop` or `start` may be slow without using the CPU.
  */
-const HANDOVERS = { max: 64, countsForMs: 1_000 } as const;
+const HANDOVERS = { max: 32, countsForMs: 1_000 } as const;
 /** For this long after a move for balance, a failure of the job counts against its new host. */
 const PROBATION_MS = 2 * MOVE_MS;
 /** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */

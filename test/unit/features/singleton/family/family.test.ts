@@ -234,7 +234,7 @@ test("J6: a drain stops only some of many jobs at a time", () =>
     };
     for (const node of [a, b]) await node.singletons("feed", start, { keys: keysUpTo(100) }).refresh();
     await a.drain();
-    expect(fewest).toBe(100 - 64);
+    expect(fewest).toBe(100 - 32);
   }));
 
 test("J6: a short drain hands its states over although the planner hangs", () =>

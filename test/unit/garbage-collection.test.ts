@@ -1,6 +1,8 @@
 import { channel } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { setFlagsFromString } from "node:v8";
+import { runInThisContext } from "node:vm";
 import { Server } from "socket.io";
 import { io as connectSocket } from "socket.io-client";
 import { beforeAll, describe, expect, test } from "vitest";
@@ -61,11 +63,19 @@ async function expectFreed(use: (fixture: Fixture) => Promise<void>): Promise<vo
     },
     async check(sim) {
       await sim.sleep(SETTLE_MS);
+      finishCompiling();
       collectGarbage();
       expect(tracked).not.toEqual([]);
       expect(tracked.filter(({ reference }) => reference.deref()).map(({ label }) => label)).toEqual([]);
     },
   });
+}
+
+/** V8 optimizes functions on other threads, and keeps what they refer to in memory until it has finished. */
+function finishCompiling(): void {
+  setFlagsFromString("--allow-natives-syntax");
+  runInThisContext("%FinalizeOptimization()");
+  setFlagsFromString("--no-allow-natives-syntax");
 }
 
 const ignore = (): void => {};

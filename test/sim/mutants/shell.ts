@@ -415,9 +415,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/scopes/name-wait.ts",
-        find: "this.resolve(event.registration);\n  }\n\n  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */\n  end(): void {}\n\n  protected override onSettled(): void {\n    this.#streams.remove(this, this.#name);",
-        replace:
-          "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",
+        find: "this.#streams.remove(this, this.#name);",
+        replace: "",
       },
     ],
     detectedBy: ["no work is left unfinished"],

@@ -7,12 +7,19 @@ import { hasMethod, looseFields } from "../../kernel/validation/unknown-fields.t
 export interface NatsClient {
   /** The server's INFO for the current connection. Undefined while disconnected, and a new object after each reconnect. */
   readonly info?: NatsServerInfo | undefined;
+  /** Queues a message for the server. `reply` is the subject on which receivers may answer. */
   publish(subject: string, data?: Uint8Array, options?: { reply?: string }): void;
+  /** Passes each message of the subject, or an error of the subscription, to `callback`. */
   subscribe(subject: string, options: { callback: NatsCallback; tag?: object }): NatsSubscription;
+  /** Resolves when the server has received everything sent so far. */
   flush(): Promise<void>;
+  /** Yields the connection's events, such as disconnects, reconnects and server errors. */
   status(): AsyncIterable<unknown>;
+  /** Resolves when the connection has closed permanently, with the error that closed it, if any. */
   closed(): Promise<unknown>;
+  /** Closes the connection permanently. Rollcall never calls this on a connection that you pass. */
   close(): Promise<void>;
+  /** True if the connection has closed permanently. False while it reconnects. */
   isClosed(): boolean;
 }
 

@@ -8,10 +8,12 @@ import { PreparedStatements } from "./prepared.ts";
 
 /** The subset of a `Pool` of package `pg` that Rollcall uses. */
 export interface PostgresPool {
+  /** Runs one statement, with `values` for `$1`, `$2` and so on. Rejects if the statement or the connection fails. */
   query(statement: {
     readonly text: string;
     readonly values?: unknown[];
   }): Promise<{ readonly rows: readonly Readonly<Record<string, unknown>>[] }>;
+  /** Listens for errors of idle connections. Rollcall adds a listener, because such an error would otherwise end the program. */
   on?(event: "error", listener: () => void): unknown;
 }
 

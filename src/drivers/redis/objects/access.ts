@@ -37,7 +37,9 @@ export interface RedisAccess extends AsyncDisposable {
 
 /** The subset of an `ioredis` client that Rollcall uses. Both `Redis` and `Cluster` provide it. */
 export interface RedisClient {
+  /** Starts a batch of commands. */
   pipeline(): {
+    /** Adds a command whose reply has buffers for strings. `exec` sends the batch, and resolves with each error or result. */
     callBuffer(
       command: string,
       ...args: (string | Buffer | number)[]

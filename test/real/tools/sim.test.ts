@@ -152,6 +152,7 @@ test.each<[what: string, text: string, message: RegExp]>([
 test("the simulator's --help lists every option", async () => {
   const { code, stdout } = await run("--help");
   expect(code).toBe(0);
+  expect(stdout).toContain("Usage: rollcall sim [options]");
   for (const option of ["seeds", "from", "workload", "tier", "seed", "plan", "svg", "jobs", "json"])
     expect(stdout).toContain(`--${option} `);
 });

@@ -3,7 +3,8 @@ import { messageOf } from "../../../src/kernel/errors/errors.ts";
 import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../plans/base-plan.ts";
 import { CLUSTER_SIMULATOR_NAMES, type SimulatorName } from "../runner/simulators.ts";
 
-export const USAGE_TEXT = `npm run sim -- [options]
+export const USAGE_TEXT = `Usage: rollcall sim [options]
+In a clone of Rollcall: npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first seed (default 0)

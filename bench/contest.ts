@@ -16,7 +16,8 @@ export interface Benchmark {
    * the milliseconds of a round where less is.
    */
   readonly better: "more" | "less";
-  readonly wanted: Wanted;
+  /** The further figures that the table shows. The others are listed below it. Default: all. */
+  readonly tableExtras?: readonly string[];
   /** Of one round. */
   readonly items: { readonly full: number; readonly quick: number };
   /** How many of the units one item is. Default: 1. */
@@ -38,24 +39,11 @@ export interface Benchmark {
   readonly servers?: Servers;
   /** In a quick run, the rows of a family share their processes, which then load the family's packages only once. */
   readonly family?: string;
-  /** That many of the first references are reported best first, so that `wanted.ratio` is against the best of them. */
+  /** That many of the first references are reported best first. */
   readonly rivals?: number;
   readonly ours: Contestant;
   /** What it is set beside, the raw limit first. They get the item sizes that ours was seen to send. */
   readonly references: readonly Contestant[];
-}
-
-/** By the medians: at least so much where more is better, else at most. */
-export interface Wanted {
-  readonly figure?: number;
-  /** Of our figure to that of the first reference. */
-  readonly ratio?: number;
-  /** Of our figure to those of further references, by their names. */
-  readonly ratios?: Readonly<Record<string, number>>;
-  /** The most that we want of further figures, by their names. */
-  readonly extras?: Readonly<Record<string, number>>;
-  /** The highest ratios that we want of further figures: by the name of the reference, then by that of the figure. */
-  readonly extraRatios?: Readonly<Record<string, Readonly<Record<string, number>>>>;
 }
 
 /** What a contest needs besides one nats-server. */

@@ -1,5 +1,5 @@
 // `npm run bench`: measures Rollcall beside what one would write without it. See docs/internals/benchmarks.md.
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { TEST_WORKER_FLAGS } from "../test/support/processes/node-flags.ts";
 import { NatsServer } from "../test/support/servers/nats-server.ts";
@@ -14,14 +14,8 @@ import {
   writeComparisons,
 } from "./results/comparison.ts";
 import { machineFacts } from "./results/machine-facts.ts";
-import {
-  type BenchReport,
-  type Failure,
-  reasonOf,
-  replaceFigures,
-  writeReport,
-  written,
-} from "./results/report.ts";
+import { writePages } from "./results/pages.ts";
+import { type BenchReport, type Failure, reasonOf, writeReport, written } from "./results/report.ts";
 import { buildAgainst } from "./runner/against-build.ts";
 import { type Build, buildWorkers } from "./runner/build.ts";
 import { type ContestOptions, type Outcome, type Row, runContest, runInTurns } from "./runner/contest-run.ts";
@@ -231,7 +225,9 @@ async function runAgainst(options: BenchOptions, commit: string, passes: number)
     comparisons.push(comparison);
     console.error(writeComparison(commit, comparison), elapsed(beganMs));
   }
-  print(options, { commit, machine: machineFacts(), comparisons }, writeComparisons(commit, comparisons));
+  print(options, { commit, machine: machineFacts(), comparisons }, () =>
+    writeComparisons(commit, comparisons),
+  );
 }
 
 async function runPass(benchmark: Benchmark, now: Stage, before: Stage, pass: number): Promise<Pass> {
@@ -274,17 +270,16 @@ function elapsed(beganMs: number): string {
 }
 
 function publish(report: BenchReport, options: BenchOptions): void {
-  print(options, report, writeReport(report));
-  if (options.docs !== undefined && report.rows.length > 0 && process.exitCode !== INTERRUPTED) {
-    writeFileSync(options.docs, replaceFigures(readFileSync(options.docs, "utf8"), report));
-  }
+  print(options, report, () => writeReport(report));
+  if (options.docs && report.rows.length > 0 && process.exitCode !== INTERRUPTED) writePages(report);
 }
 
-function print(options: BenchOptions, report: object, table: string): void {
+/** Saves the JSON first, so that an error in a table or page cannot lose the run. */
+function print(options: BenchOptions, report: object, writeTable: () => string): void {
   const json = `${JSON.stringify(report, undefined, 2)}\n`;
   if (options.jsonFile !== undefined) writeFileSync(options.jsonFile, json);
   if (options.json) process.stdout.write(json);
-  (options.json ? process.stderr : process.stdout).write(`${table}\n`);
+  (options.json ? process.stderr : process.stdout).write(`${writeTable()}\n`);
 }
 
 /** Rejects at Ctrl-C: so all that was started is ended on the way out. */

@@ -117,7 +117,6 @@ export const bridgeCalls: Benchmark = {
   what: `calls from outside the cluster to one instance, ${IN_FLIGHT} at a time. The figure is the processor time of the process that serves them`,
   unit: "µs of processor time per call",
   better: "less",
-  wanted: { ratio: 2.5, ratios: { [http.name]: 0.2 } },
   items: { full: 30_000, quick: 20 },
   places: 2,
   family: "services",

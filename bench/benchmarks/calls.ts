@@ -69,7 +69,6 @@ export const calls: Benchmark = {
   ...common,
   name: "calls",
   what: "calls to a process on another node",
-  wanted: { ratio: 3 },
   items: { full: 30_000, quick: 1_000 },
   ours: call,
   references: [plainRequest, replyInbox],
@@ -79,7 +78,6 @@ export const objectCalls: Benchmark = {
   ...common,
   name: "object-calls",
   what: `calls that change nothing, to ${OBJECTS} objects that run on another node`,
-  wanted: { ratio: 1.8 },
   ours: objects(`calls to ${OBJECTS} running objects of another node`, ({ node }, item) =>
     node.object(Counter, String(item % OBJECTS)).look(),
   ),
@@ -90,7 +88,6 @@ export const hotObject: Benchmark = {
   ...common,
   name: "hot-object",
   what: "calls that change one object on another node, each answered when it is saved in Redis",
-  wanted: { figure: 5_000 },
   servers: { redis: 3 },
   ours: objects(
     "calls to one object of another node, which saves to one Redis server",
@@ -105,7 +102,6 @@ export const objectStarts: Benchmark = {
   name: "object-starts",
   unit: "starts a second",
   what: "first calls to objects on another node, which starts them from a store in memory",
-  wanted: { ratio: 1.2 },
   ours: objects("one call to each of many objects that do not run yet", ({ node }, item, round) =>
     node.object(Counter, `${round.number}-${item}`).look(),
   ),

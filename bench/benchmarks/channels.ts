@@ -1,3 +1,4 @@
+import { FLOOD_SUMMARY } from "../channels/flood-summary.ts";
 import type { ServerKind } from "../channels/servers.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
 
@@ -41,7 +42,6 @@ function deliveries(name: string, ours: ServerKind, references: readonly ServerK
     what: `broadcasts of 140 bytes, one in a turn, to ${CLIENTS.full} WebSocket clients on two servers. The clients are in two further processes, and only count frames`,
     unit: "deliveries a second",
     better: "more",
-    wanted: { ratio: 1 },
     items: { full: 500, quick: 5 },
     unitsPerItem: CLIENTS.full,
     places: 4,
@@ -62,7 +62,6 @@ export const channelRows: readonly Benchmark[] = [
     what: "heap and buffers of a server for each idle WebSocket client that has joined one room",
     unit: "bytes",
     better: "less",
-    wanted: { ratio: 1 },
     items: { full: 5_000, quick: 100 },
     places: 2,
     rounds: 3,
@@ -76,7 +75,6 @@ export const channelRows: readonly Benchmark[] = [
     what: "SIGKILL of the server that has all clients and owns their room's history, until each client has a broadcast from after the kill. An item is a client",
     unit: "ms",
     better: "less",
-    wanted: { figure: 3_000, extras: { losses: 0, duplicates: 0, resets: 0 } },
     items: CLIENTS,
     places: 1 + CLIENT_PROCESSES,
     rounds: 3,
@@ -111,10 +109,10 @@ export const channelRows: readonly Benchmark[] = [
     what: `the p99 of ${CHATTING} chatting clients while one other floods the server, in the worst of several ways. An item is a millisecond of each way`,
     unit: "times the p99 without the flood",
     better: "less",
-    wanted: { figure: 2 },
     items: { full: 15_000, quick: 20 },
     places: 4,
     maxRounds: 1,
+    tableExtras: Object.values(FLOOD_SUMMARY),
     ours: {
       name: "rollcall",
       does: "default limits. Each client broadcasts five times a second to a room of ten with presence, and times the reply. The flooding client has a process of its own, is in one of the rooms, and reconnects when it is closed. As a control, each flood first goes to a sink for half as long: a plain ws server in another process, which reads all of it",
@@ -133,7 +131,6 @@ export const channelRows: readonly Benchmark[] = [
     what: `what a client of a live object receives when one of ${TODOS} todos is ticked`,
     unit: "bytes per client",
     better: "less",
-    wanted: { figure: 200 },
     items: { full: 100, quick: 2 },
     places: 1,
     rounds: 1,

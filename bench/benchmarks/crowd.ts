@@ -79,7 +79,6 @@ export const crowd: Benchmark = {
   what: `a Uint8Array of ${MESSAGE_BYTES} bytes, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
   unit: "deliveries a second",
   better: "more",
-  wanted: { figure: 3_000_000 },
   items: { full: 2_000, quick: 50 },
   unitsPerItem: MEMBERS,
   ours: ours(message),

@@ -55,7 +55,6 @@ export const death: Benchmark = {
   what: "a killed node's names are gone on all others",
   unit: "ms",
   better: "less",
-  wanted: { figure: 30 },
   items: { full: 1_000, quick: 100 },
   servers: { natsConfig: ADVISING },
   ours: killing("rollcall", true, "with advisories of NATS, and a disconnectGraceMs of 0"),

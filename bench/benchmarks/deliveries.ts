@@ -106,7 +106,7 @@ function publish(content: Content, own: "subscribes" | "is handed its own"): Con
   };
 }
 
-function deliveriesOf(name: string, content: Content, ratio: number): Benchmark {
+function deliveriesOf(name: string, content: Content): Benchmark {
   return {
     name,
     unit: "deliveries a second",
@@ -114,13 +114,12 @@ function deliveriesOf(name: string, content: Content, ratio: number): Benchmark 
     what: `${content.words}, published to a group by one node, until the member on each of the three has it`,
     items: { full: 300_000, quick: 5_000 },
     unitsPerItem: PLACES,
-    wanted: { ratio },
     ours: ours(content),
     references: [publish(content, "subscribes"), publish(content, "is handed its own")],
   };
 }
 
-export const deliveries = deliveriesOf("deliveries", bytes, 1.4);
+export const deliveries = deliveriesOf("deliveries", bytes);
 
 /** As a benchmark of its own, because bytes and text go different ways on both sides. */
-export const textDeliveries = deliveriesOf("text-deliveries", text, 1.5);
+export const textDeliveries = deliveriesOf("text-deliveries", text);

@@ -5,6 +5,10 @@ import type { Commands } from "../programs/gateway.ts";
 
 const GATEWAY = { program: new URL("../programs/gateway.js", import.meta.url), heapMb: 4_096 };
 
+export const NEW_CONNECTION = "new connection, processor µs";
+export const HEAP = "heap of a node, MB";
+export const TAKEOVER = "takeover, processor µs";
+
 type Gateway = NodeProcess<Commands>;
 type Mode = "plain" | "watch";
 
@@ -47,11 +51,11 @@ async function runScenario(url: string, mode: Mode, each: number): Promise<Findi
     items: 3 * each,
     cost,
     extras: {
-      "new connection, processor µs": connected.cpuUs / (3 * each),
-      "heap of a node, MB": Math.max(...heapsMb),
+      [NEW_CONNECTION]: connected.cpuUs / (3 * each),
+      [HEAP]: Math.max(...heapsMb),
       "purged connection, processor µs": purged.cpuUs / each,
       "reconnection, processor µs": reconnected.cpuUs / (2 * half),
-      "takeover, processor µs": moved.cpuUs / (2 * half),
+      [TAKEOVER]: moved.cpuUs / (2 * half),
       "disconnection, processor µs": ended.cpuUs / (names + 2 * half),
     },
   };
@@ -63,7 +67,6 @@ function gateways(name: string, mode: Mode): Benchmark {
     what: "three gateways take connections, one is killed, and its connections return to the other two. Then as many move between those, and all end. An item is a connection on each gateway",
     unit: "ms of stall at a purge",
     better: "less",
-    wanted: {},
     items: { full: 100_000, quick: 100 },
     rounds: 1,
     places: 1,

@@ -44,7 +44,6 @@ export const idleCluster: Benchmark = {
   what: "messages of the bus that a node of an idle cluster receives, with default settings, in simulated time",
   unit: "messages a second at 1,000 nodes",
   better: "less",
-  wanted: { ratio: 1.05 },
   /** Seconds. */
   items: { full: 1_000, quick: 100 },
   rounds: 1,

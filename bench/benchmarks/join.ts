@@ -127,7 +127,6 @@ export const join: Benchmark = {
   what: `a node joins a cluster of two nodes with ${NAMES} names`,
   unit: "ms",
   better: "less",
-  wanted: { figure: 3_000, ratio: 8, extras: { [HOLD_UP]: 50 } },
   items: { full: NAMES, quick: FEW },
   ours: {
     name: "rollcall",

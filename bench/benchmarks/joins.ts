@@ -100,7 +100,6 @@ export const joins: Benchmark = {
   better: "more",
   what: "processes of one node joined to groups, until all three nodes show them",
   items: { full: 100_000, quick: 3_000 },
-  wanted: { ratio: 0.8 },
   ours,
   references: [publish],
 };

@@ -1,10 +1,10 @@
 import type { Process } from "../../src/index.ts";
-import { ERLANG_GLOBAL, erlangRegister } from "../baselines/erlang.ts";
+import { erlangRegister } from "../baselines/erlang.ts";
 import { plainRequests } from "../baselines/plain-requests.ts";
 import { type Benchmark, type Part, PLACES, type Place } from "../contest.ts";
 import { fillNames } from "../load/filling.ts";
 import { until } from "../measuring/arrivals.ts";
-import { oneByOne, P99 } from "../measuring/latency.ts";
+import { oneByOne } from "../measuring/latency.ts";
 
 const WORDS = "sixteen letters.";
 
@@ -31,7 +31,6 @@ export const callLatency: Benchmark = {
   ...common,
   name: "call",
   what: "one call at a time to a process on another node",
-  wanted: { ratio: 1.15 },
   references: [plainRequest, replyInbox],
   ours: {
     name: "rollcall",
@@ -59,7 +58,6 @@ function registerAmong(name: string, present: number): Benchmark {
     ...common,
     name,
     what: `one registration at a time, while the cluster has ${present === 0 ? "no other names" : `${present} names`}`,
-    wanted: { ratio: 1.4 },
     ours: {
       name: "rollcall",
       does: "names.register() of a fresh name, one after the other",
@@ -95,11 +93,8 @@ function registerAmong(name: string, present: number): Benchmark {
   };
 }
 
-const extraRatios = { [ERLANG_GLOBAL]: { [P99]: 1 } };
-
 const register: Benchmark = {
   ...registerAmong("register", 0),
-  wanted: { ratio: 1.4, extraRatios },
   references: [plainRequest, ...erlangRegister],
 };
 
@@ -109,7 +104,6 @@ export const registerLatencies: readonly Benchmark[] = [
     ...register,
     name: "register-cold",
     what: "the first registrations of new processes, one at a time",
-    wanted: { extraRatios },
     cold: true,
     quickAlone: true,
   },

@@ -105,7 +105,6 @@ export const nameMemory: Benchmark = {
   ...common,
   name: "name-memory",
   what: "the memory that a name of another node takes",
-  wanted: { figure: 200 },
   ours: table(
     "the heap's growth by names that another node registers, each for a process of its own and without metadata",
     (node, holders, { number }) =>
@@ -123,7 +122,6 @@ export const memberMemory: Benchmark = {
   ...common,
   name: "member-memory",
   what: "the memory that a group's member on another node takes",
-  wanted: { figure: 120 },
   ours: table(
     `the heap's growth by processes of another node that join ${GROUPS} groups, without metadata`,
     async (node, holders) => {
@@ -218,7 +216,6 @@ export const objectMemories: readonly Benchmark[] = [1, 10].map((kb) => ({
   what: `the memory that an idle object with ${kb} KB of state takes`,
   items: { full: 5_000, quick: 1_000 },
   rounds: 3,
-  wanted: { figure: 2 * kb * 1_000 + 2_048 },
   ours: idleObjects(kb * 1_000),
   references: [decodedStates(kb * 1_000)],
 }));

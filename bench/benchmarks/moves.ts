@@ -110,7 +110,6 @@ export const objectMoves: readonly Benchmark[] = [
     ...common,
     name: "object-drain",
     what: "a node with objects drains under load",
-    wanted: { figure: 1_000, extras: { [PAUSE]: 100 } },
     items: { full: 10_000, quick: 20 },
     ours: moving(
       "drain",
@@ -123,7 +122,6 @@ export const objectMoves: readonly Benchmark[] = [
     ...common,
     name: "object-recovery",
     what: "the objects of a killed node are back",
-    wanted: { figure: 1_000 },
     items: { full: 100, quick: 20 },
     ours: moving("recovery", false, KILLING, kill),
   },
@@ -131,7 +129,6 @@ export const objectMoves: readonly Benchmark[] = [
     ...common,
     name: "strict-recovery",
     what: `the strict objects of a killed node are back, with a ttlMs of ${TTL_MS}`,
-    wanted: { figure: TTL_MS + 600 },
     items: { full: 100, quick: 20 },
     ours: moving("short-leases", true, KILLING, kill),
   },

@@ -83,7 +83,6 @@ function overload(
     what: `calls answered in time by ${callee}, at ${load} times its capacity. An item is a millisecond`,
     unit: "% of capacity",
     better: "more",
-    wanted: { figure: 80 },
     items: { full: 3_000, quick: 300 },
     rounds: 3,
     places: 2,

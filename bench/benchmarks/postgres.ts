@@ -69,13 +69,12 @@ INSERT INTO account SELECT key::text, '{"count":0}' FROM generate_series(0, ${sh
   };
 }
 
-function row(name: string, who: string, shape: Shape, ratio: number, items: number): Benchmark {
+function row(name: string, who: string, shape: Shape, items: number): Benchmark {
   return {
     name,
     what: `changes saved in PostgreSQL, ${who}`,
     unit: "changes a second",
     better: "more",
-    wanted: { ratio },
     items: { full: items, quick: 64 },
     places: 2,
     servers: { postgres: true },
@@ -85,7 +84,7 @@ function row(name: string, who: string, shape: Shape, ratio: number, items: numb
 }
 
 export const postgresRows: readonly Benchmark[] = [
-  row("postgres-hot", "by 64 callers to one key", { callers: 64, keys: 1 }, 8, 4_000),
-  row("postgres-spread", "by 64 callers to 1,000 keys", { callers: 64, keys: 1_000 }, 3, 6_000),
-  row("postgres-single", "by one caller", { callers: 1, keys: 1 }, 0.8, 2_000),
+  row("postgres-hot", "by 64 callers to one key", { callers: 64, keys: 1 }, 4_000),
+  row("postgres-spread", "by 64 callers to 1,000 keys", { callers: 64, keys: 1_000 }, 6_000),
+  row("postgres-single", "by one caller", { callers: 1, keys: 1 }, 2_000),
 ];

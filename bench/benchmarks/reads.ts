@@ -64,7 +64,6 @@ function whereisAmong(row: string, count: number): Benchmark {
     ...common,
     name: row,
     what: `one look at who holds a name, of ${count}`,
-    wanted: { ratio: 2 },
     ours: {
       name: "rollcall",
       does: "names.whereis() of all names in turn, on the node that holds them",
@@ -103,7 +102,6 @@ function membersOf(name: string, count: number, method: "members" | "sharedMembe
     ...common,
     name,
     what: `one look at the ${count} members of a group`,
-    wanted: { figure: 60 },
     ours: {
       name: "rollcall",
       does: `groups.${method}() of a group that does not change meanwhile`,

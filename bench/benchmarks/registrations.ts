@@ -142,7 +142,6 @@ export const registrations: Benchmark = {
   what: "names registered by one node, until all three nodes show them",
   items: { full: 40_000, quick: 2_000 },
   rounds: 9,
-  wanted: { ratio: 0.4 },
   ours,
   references: [publish, askThenTell],
 };

@@ -2,7 +2,7 @@ import type { Benchmark, Contestant, Findings, Part, Place } from "../contest.ts
 import { sendInLanes } from "../load/sending.ts";
 import { oneByOne } from "../measuring/latency.ts";
 import { percentile } from "../results/statistics.ts";
-import { LONGEST_READ, READ_MS, READERS, signalling } from "../services/signals.ts";
+import { READ_MS, READERS, signalling } from "../services/signals.ts";
 import type { Client, Host } from "../services/system.ts";
 import { SYSTEMS, type SystemKind } from "../services/systems.ts";
 
@@ -91,13 +91,12 @@ async function readStream(client: Client, items: number): Promise<void> {
   if (count !== items) throw new Error(`the stream had ${count} values instead of ${items}`);
 }
 
-function signalRow(signal: NodeJS.Signals, wanted: Benchmark["wanted"]): Benchmark {
+function signalRow(signal: NodeJS.Signals): Benchmark {
   return {
     name: `service-${signal.toLowerCase()}`,
     what: `${READERS} reads of ${READ_MS} ms are under way, and one of ${INSTANCES.full} instances gets ${signal}. An item is a read that it answers before that`,
     unit: "failed reads",
     better: "less",
-    wanted,
     items: { full: 500, quick: 1 },
     rounds: 3,
     ...contest({
@@ -115,7 +114,6 @@ export const serviceRows: readonly Benchmark[] = [
     what: `reads of a service with ${INSTANCES.full} instances, ${IN_FLIGHT} under way at once`,
     unit: "calls a second",
     better: "more",
-    wanted: { ratio: 1.6 },
     quickAlone: true,
     // Each of the four processes must have compiled its code before the rounds that count.
     items: { full: 100_000, quick: 50 },
@@ -131,7 +129,6 @@ export const serviceRows: readonly Benchmark[] = [
     what: `as service-calls, but each read carries a user in its meta, which one middleware checks`,
     unit: "calls a second",
     better: "more",
-    wanted: { ratio: 1.6 },
     quickAlone: true,
     items: { full: 100_000, quick: 50 },
     ...contest({
@@ -151,7 +148,6 @@ export const serviceRows: readonly Benchmark[] = [
     what: `one read at a time of a service with ${INSTANCES.full} instances`,
     unit: "µs (p50)",
     better: "less",
-    wanted: { ratio: 1 },
     rivals: 2,
     quickAlone: true,
     items: { full: 8_000, quick: 10 },
@@ -166,7 +162,6 @@ export const serviceRows: readonly Benchmark[] = [
     what: `${READERS} reads are under way, and one of ${INSTANCES.full} instances takes ${SLOW_MS} ms for each`,
     unit: "ms (p99)",
     better: "less",
-    wanted: { figure: 10 },
     quickAlone: true,
     items: { full: 5_000, quick: 4 },
     rounds: 3,
@@ -175,15 +170,14 @@ export const serviceRows: readonly Benchmark[] = [
       caller: (client) => ({ ...RESTING, send: ({ items }) => tailLatency(client, items) }),
     }),
   },
-  signalRow("SIGTERM", { figure: 0 }),
+  signalRow("SIGTERM"),
   // Moleculer takes half a minute to notice a killed instance.
-  { ...signalRow("SIGKILL", { figure: 0, extras: { [LONGEST_READ]: 100 } }), quickAlone: true },
+  { ...signalRow("SIGKILL"), quickAlone: true },
   {
     name: "service-stream",
     what: "one stream of small objects from an async generator, read with for await",
     unit: "values a second",
     better: "more",
-    wanted: { ratio: 3 },
     items: { full: 100_000, quick: 50 },
     ...contest({
       peers: ["moleculer"],

@@ -232,7 +232,7 @@ function row(
   };
 }
 
-const EMITS = { unit: "emits a second", better: "more", wanted: { ratio: 1.3 } } as const;
+const EMITS = { unit: "emits a second", better: "more" } as const;
 const TO_ALL = { items: { full: 1_500, quick: 20 }, places: SERVERS + 1, quickPlaces: QUICK_SERVERS + 1 };
 const PACING = `${PER_TURN} in a turn, and at most ${AHEAD} ahead of the slowest receiver`;
 
@@ -270,7 +270,6 @@ export const socketIoRows: readonly Benchmark[] = [
       what: "what a server without members reads from NATS or Redis during emits into rooms, in whole bytes",
       unit: "bytes per emit",
       better: "less",
-      wanted: { figure: 0 },
       items: { full: 30_000, quick: 20 },
       rounds: 3,
     },
@@ -283,7 +282,6 @@ export const socketIoRows: readonly Benchmark[] = [
       what: `fetchSockets() of a room of ${ROOM_SIZE} sockets on one other of ${SERVERS} servers, one after the other`,
       unit: "µs (p50)",
       better: "less",
-      wanted: { ratio: 1 },
       items: { full: 2_000, quick: 3 },
     },
     fetches,
@@ -294,7 +292,6 @@ export const socketIoRows: readonly Benchmark[] = [
       what: `sockets join a new room and leave it ${CHURN.rooms} joins later, without await, until an emit behind them has reached all ${SERVERS} servers`,
       unit: "joins and leaves a second",
       better: "more",
-      wanted: { ratio: 0.5 },
       items: { full: 50_000, quick: 20 },
       unitsPerItem: 2,
     },

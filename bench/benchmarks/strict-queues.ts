@@ -101,7 +101,6 @@ function queue(name: string, where: string, servers: Servers, store: Store): Ben
     what: `one strict name that ${many} waiters take in turn, on ${where}`,
     unit: "grants a second",
     better: "more",
-    wanted: { ratio: 0.5 },
     items: { full: 3_000, quick: 20 },
     rounds: 3,
     places: 1,

@@ -8,6 +8,7 @@ import { heapBytes } from "../benchmarks/memory.ts";
 import type { Findings, Part, Place, Round } from "../contest.ts";
 import { percentile } from "../results/statistics.ts";
 import { IDLE } from "./fan-out.ts";
+import { FLOOD_SUMMARY } from "./flood-summary.ts";
 import { answer, ask } from "./requests.ts";
 import { listen } from "./rooms.ts";
 
@@ -127,7 +128,6 @@ async function measureRound(place: Place, row: string, port: number, round: Roun
     const before = process.cpuUsage();
     const p99Ms = await chat(floodMs, name === undefined ? undefined : [port, name]);
     const { system, user } = process.cpuUsage(before);
-    extras[`p99 ${label}, ms`] = p99Ms;
     extras[`server's CPU ${label}, %`] = (system + user) / floodMs / 10;
     return p99Ms;
   };
@@ -137,14 +137,17 @@ async function measureRound(place: Place, row: string, port: number, round: Roun
   for (const name of round.number === 0 ? [] : Object.keys(FLOODS)) {
     const controlMs = await chat(floodMs * CONTROL_SHARE, [sinkPort, name]);
     const p99Ms = await measure(`with ${name}`, name);
+    extras[`p99 with ${name}, ms`] = p99Ms;
     extras[`p99 with ${name} at the sink, ms`] = controlMs;
     worstMs = Math.max(worstMs, p99Ms);
     worstToControl = Math.max(worstToControl, p99Ms / controlMs);
   }
   clearInterval(sampling);
-  extras["worst p99, times that with the same flood at the sink"] = worstToControl;
-  extras["server's peak RSS, MiB"] = peakBytes / MIB;
-  extras["server's growth, MiB"] = Math.max(0, heapBytes() - beforeBytes) / MIB;
+  extras[FLOOD_SUMMARY.alone] = aloneMs;
+  extras[FLOOD_SUMMARY.worst] = worstMs;
+  extras[FLOOD_SUMMARY.toControl] = worstToControl;
+  extras[FLOOD_SUMMARY.peak] = peakBytes / MIB;
+  extras[FLOOD_SUMMARY.growth] = Math.max(0, heapBytes() - beforeBytes) / MIB;
   return { figure: worstMs / aloneMs, extras };
 }
 

@@ -78,7 +78,7 @@ async function measureLoad(names: string, quick: boolean, docs: string | undefin
   if (docs !== undefined)
     writeFileSync(
       docs,
-      replaceWritten(readFileSync(docs, "utf8"), "bench:growth", table, "--load all --docs"),
+      replaceWritten(readFileSync(docs, "utf8"), "bench:growth -- --load all --docs", table),
     );
 }
 
@@ -103,6 +103,6 @@ function publish(curves: readonly Curve[], docs: string | undefined): void {
   console.log(table);
   if (docs === undefined) return;
   const text = `![Cost per item against the number of items](${PLOT})\n\n${table}`;
-  writeFileSync(docs, replaceWritten(readFileSync(docs, "utf8"), "bench:growth", text));
+  writeFileSync(docs, replaceWritten(readFileSync(docs, "utf8"), "bench:growth -- --docs", text));
   writeFileSync(join(dirname(docs), PLOT), drawPlot(curves));
 }

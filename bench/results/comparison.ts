@@ -1,7 +1,7 @@
 import type { Benchmark } from "../contest.ts";
 import type { Outcome } from "../runner/contest-run.ts";
 import { WorkerError } from "../runner/worker-process.ts";
-import { reasonOf, written } from "./report.ts";
+import { reasonOf, writeRatio, written } from "./report.ts";
 import { summarize } from "./statistics.ts";
 
 /** Student's t for a two-sided 95 % interval, by degrees of freedom from 1. The last one stands for all higher ones. */
@@ -113,9 +113,9 @@ export function writeComparison(commit: string, row: Comparison): string {
   }
   const pair = ({ now, before }: Change): string => `${written(before)} → ${written(now)}`;
   const line = (label: string, { figure, verdict }: JudgedChange, costs: readonly string[]): string => {
-    const interval = figure.interval?.map((end) => end.toFixed(2)).join(" – ") ?? "";
+    const interval = figure.interval?.map(writeRatio).join(" – ") ?? "";
     const shown = verdict === "worse" ? "**worse**" : verdict;
-    return `| ${[label, pair(figure), figure.ratio.toFixed(2), interval, shown, ...costs].join(" | ")} |`;
+    return `| ${[label, pair(figure), writeRatio(figure.ratio), interval, shown, ...costs].join(" | ")} |`;
   };
   return [
     line(`${row.name}, ${row.unit}`, row, [pair(row.cpuMicroseconds), pair(row.allocatedBytes)]),

@@ -1,6 +1,6 @@
 import type { Outcome, Reference, Row } from "../runner/contest-run.ts";
 import type { MachineFacts } from "./machine-facts.ts";
-import type { Summary } from "./statistics.ts";
+import { ratioOf, type Summary } from "./statistics.ts";
 
 /** Everything that one run has found: what `--json` writes. */
 export interface BenchReport {
@@ -22,10 +22,10 @@ export function reasonOf(error: unknown): string {
   return (error instanceof Error ? error.message : String(error)).split("\n")[0] ?? "";
 }
 
-const HEADINGS = ["", "Rollcall", "range", "beside", "its figure", "ratio", "range", "wanted"] as const;
+const HEADINGS = ["", "Rollcall", "range", "beside", "its figure", "ratio", "range"] as const;
 
 /** The columns that hold words. All others hold figures. */
-const WORDS: ReadonlySet<number> = new Set([0, 3, 7]);
+const WORDS: ReadonlySet<number> = new Set([0, 3]);
 
 type Cells = readonly string[];
 
@@ -34,9 +34,15 @@ export function writeReport(report: BenchReport): string {
   return [writeFigures(report), "", ...report.rows.flatMap(notesOf)].join("\n");
 }
 
-function writeFigures({ startedAt, machine, quick, rows, failures }: BenchReport): string {
+function writeFigures(report: BenchReport): string {
+  const { rows, failures } = report;
   const failed = failures.flatMap(({ name, reason }) => ["", `**${name} failed:** ${reason}`]);
   if (rows.length === 0) return ["No benchmark finished.", ...failed].join("\n");
+  return [describeRun(report), "", ...tableOf(rows.flatMap(linesOf)), ...failed].join("\n");
+}
+
+/** The rounds, date and machine of a run. */
+export function describeRun({ startedAt, machine, quick, rows }: BenchReport): string {
   const { cores, processor, system, node, natsServer, erlang, loadAverage } = machine;
   const peer = erlang === null ? ". Erlang was left out: `erl` is not on the PATH" : `, Erlang/OTP ${erlang}`;
   const counts = rows.map((row) => row.rounds);
@@ -46,20 +52,21 @@ function writeFigures({ startedAt, machine, quick, rows, failures }: BenchReport
   return [
     `${rounds} each, measured on ${startedAt.slice(0, 10)}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}${peer}. Load average at the start: ${loadAverage.join(", ")}.`,
     ...(quick ? ["", "**A quick run:** it shows that the bench works, and judges nothing."] : []),
-    "",
-    ...tableOf(rows.flatMap((row) => linesOf(row, quick))),
-    ...failed,
   ].join("\n");
 }
 
 /** @throws Error if the page has no place for figures */
 export function replaceFigures(page: string, report: BenchReport): string {
-  return replaceWritten(page, "bench", writeFigures(report));
+  return replaceWritten(page, "bench -- --docs", writeFigures(report));
 }
 
-/** Replaces what stands between the two lines that mark the part of an npm script in a page. */
-export function replaceWritten(page: string, script: string, text: string, flags = "--docs"): string {
-  const first = `<!-- Written by \`npm run ${script} -- ${flags}\`. -->`;
+/**
+ * Replaces what stands between the two lines that mark the part of an npm script in a page.
+ *
+ * @param part tells apart several parts of one command
+ */
+export function replaceWritten(page: string, command: string, text: string, part?: string): string {
+  const first = `<!-- Written by \`npm run ${command}\`${part === undefined ? "" : `: ${part}`}. -->`;
   const last = "<!-- End of what it writes. -->";
   const begin = page.indexOf(first);
   const end = page.indexOf(last, begin);
@@ -83,83 +90,65 @@ function pad(cell: string, width: number, column: number): string {
   return WORDS.has(column) ? cell.padEnd(width) : cell.padStart(width);
 }
 
-/** One line for each reference, and one for each further figure. */
-function linesOf(row: Row, quick: boolean): readonly Cells[] {
-  const { name, unit, ours, references, wanted, better } = row;
-  const [first, ...others] = references;
-  const most = better === "less";
-  const mark = joinMarks(
-    markOf(wanted.figure, ours.figure.median, most, "", quick),
-    markOf(wanted.ratio, first?.ratio.median, most, " ×", quick),
-  );
+/** The main figure, and then each further figure. */
+function linesOf({ name, unit, ours, references, tableExtras }: Row): readonly Cells[] {
+  const compared = references.map((other) => [
+    ...referenceCells(other.name, ours.figure, other.figure),
+    ratioRange(other),
+  ]);
+  const extras = Object.entries(ours.extras).filter(([extra]) => tableExtras?.includes(extra) ?? true);
   return [
-    [`**${name}**, ${unit}`, ...figureCells(ours.figure), ...referenceCells(first), mark],
-    ...others.map((other) => [
-      "",
-      "",
-      "",
-      ...referenceCells(other),
-      markOf(wanted.ratios?.[other.name], other.ratio.median, most, " ×", quick),
-    ]),
-    ...Object.entries(ours.extras).flatMap(([extra, figure]) => extraLines(row, extra, figure, quick)),
+    ...figureLines(`**${name}**, ${unit}`, ours.figure, compared),
+    ...extras.flatMap(([extra, figure]) => {
+      const cells = references.flatMap((other) => {
+        const theirs = other.extras[extra];
+        return theirs === undefined ? [] : [referenceCells(other.name, figure, theirs)];
+      });
+      return figureLines(`${name}: ${extra}`, figure, cells);
+    }),
   ];
 }
 
-/** One line for each reference that has this further figure, and at least one. */
-function extraLines(
-  { name, references, wanted }: Row,
-  extra: string,
+/** One line for each reference, and at least one. */
+function figureLines(
+  label: string,
   ours: Summary,
-  quick: boolean,
+  [first = [], ...others]: readonly Cells[],
 ): readonly Cells[] {
-  const [first = { cells: NO_REFERENCE, mark: "" }, ...others] = references.flatMap((reference) => {
-    const theirs = reference.extras[extra];
-    if (theirs === undefined) return [];
-    const ratio = ours.median / theirs.median;
-    const mark = markOf(wanted.extraRatios?.[reference.name]?.[extra], ratio, true, " ×", quick);
-    return { cells: [reference.name, written(theirs.median), ratio.toFixed(2), ""], mark };
-  });
-  const firstMark = joinMarks(markOf(wanted.extras?.[extra], ours.median, true, "", quick), first.mark);
   return [
-    [`${name}: ${extra}`, ...figureCells(ours), ...first.cells, firstMark],
-    ...others.map(({ cells, mark }) => ["", "", "", ...cells, mark]),
+    [label, written(ours.median), `${written(ours.min)} – ${written(ours.max)}`, ...first],
+    ...others.map((cells) => ["", "", "", ...cells]),
   ];
 }
 
-function joinMarks(...marks: readonly string[]): string {
-  return marks.filter((mark) => mark !== "").join("; ");
+function referenceCells(name: string, ours: Summary, theirs: Summary): Cells {
+  return [name, written(theirs.median), writeRatio(ratioOf(ours.median, theirs.median))];
 }
 
-function figureCells(figure: Summary): Cells {
-  return [written(figure.median), `${written(figure.min)} – ${written(figure.max)}`];
+function ratioRange(reference: Reference): string {
+  // A report that was read from JSON has null in place of Infinity.
+  const ratios = reference.ratios.map((ratio) => ratio ?? Number.POSITIVE_INFINITY);
+  return `${writeRatio(Math.min(...ratios))} – ${writeRatio(Math.max(...ratios))}`;
 }
 
-const NO_REFERENCE: Cells = ["", "", "", ""];
-
-function referenceCells(reference: Reference | undefined): Cells {
-  if (reference === undefined) return NO_REFERENCE;
-  const { name, figure, ratio } = reference;
-  const range = `${ratio.min.toFixed(2)} – ${ratio.max.toFixed(2)}`;
-  return [name, written(figure.median), ratio.median.toFixed(2), range];
-}
-
-function markOf(
-  wanted: number | undefined,
-  found: number | undefined,
-  most: boolean,
-  unit: string,
-  quick: boolean,
-): string {
-  if (wanted === undefined) return "";
-  const text = `${most ? "≤" : "≥"} ${written(wanted)}${unit}`;
-  // Of a few items nothing follows.
-  if (quick || found === undefined) return text;
-  const isReached = most ? found <= wanted : found >= wanted;
-  return `${text} ${isReached ? "reached" : "missed"}`;
+/** With at least two significant digits, however small it is. */
+export function writeRatio(ratio: number): string {
+  if (ratio === Number.POSITIVE_INFINITY) return "∞";
+  if (ratio === 0 || ratio >= 10) return written(ratio);
+  return ratio < 0.1 ? ratio.toPrecision(2) : ratio.toFixed(2);
 }
 
 /** A figure means nothing without what was done for it. */
-function notesOf({ name, what, items, rounds, itemBytes, ours, references }: Row): readonly string[] {
+function notesOf({
+  name,
+  what,
+  items,
+  rounds,
+  itemBytes,
+  ours,
+  references,
+  tableExtras,
+}: Row): readonly string[] {
   const { toAll, toOne } = itemBytes;
   const bytes = toOne === 0 ? `${toAll} bytes` : `${toAll} bytes to all nodes and ${toOne} to single ones`;
   // A byte or so is what heartbeats come to.
@@ -168,6 +157,9 @@ function notesOf({ name, what, items, rounds, itemBytes, ours, references }: Row
   return [
     `- **${name}:** ${what}. ${count}${sent}`,
     ...[ours, ...references].map((outcome: Outcome) => `  - ${outcome.name}: ${outcome.does}`),
+    ...Object.entries(ours.extras)
+      .filter(([extra]) => tableExtras?.includes(extra) === false)
+      .map(([extra, { median }]) => `  - ${extra}: ${written(median)}`),
   ];
 }
 

@@ -17,6 +17,11 @@ export function summarize(values: readonly number[]): Summary {
   return { median: (lower + upper) / 2, min, max };
 }
 
+/** Two figures of 0, such as failed reads, have a ratio of 1. */
+export function ratioOf(ours: number, theirs: number): number {
+  return ours === theirs ? 1 : ours / theirs;
+}
+
 /** The value that so large a share of all do not exceed. */
 export function percentile(values: Iterable<number>, share: number): number {
   const sorted = Float64Array.from(values).sort();

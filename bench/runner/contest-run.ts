@@ -1,7 +1,7 @@
 import { contestantsOf } from "../benchmarks.ts";
-import type { Benchmark, Contestant, ItemBytes, Wanted } from "../contest.ts";
+import type { Benchmark, Contestant, ItemBytes } from "../contest.ts";
 import type { Cost } from "../measuring/cost.ts";
-import { type Summary, summarize } from "../results/statistics.ts";
+import { ratioOf, type Summary, summarize } from "../results/statistics.ts";
 import type { Lap, RoundRunner, Span } from "./crew.ts";
 
 export interface ContestOptions {
@@ -20,7 +20,7 @@ export interface Row {
   readonly what: string;
   readonly unit: string;
   readonly better: Benchmark["better"];
-  readonly wanted: Wanted;
+  readonly tableExtras?: readonly string[] | undefined;
   readonly items: number;
   readonly rounds: number;
   readonly itemBytes: ItemBytes;
@@ -44,7 +44,6 @@ export interface Outcome {
 export interface Reference extends Outcome {
   /** Of our figure to its figure, round by round. */
   readonly ratios: readonly number[];
-  readonly ratio: Summary;
 }
 
 /** Has the contestants take turns, so that whatever else the machine does meanwhile falls on all of them. */
@@ -68,7 +67,7 @@ export async function runContest(
       if (number > 0) laps.get(contestant)?.push(lap);
     }
   }
-  const { name, what, unit, better, wanted } = benchmark;
+  const { name, what, unit, better, tableExtras } = benchmark;
   const outcomeOf = (contestant: Contestant): Outcome =>
     judge(benchmark, contestant, laps.get(contestant) ?? [], items);
   const ours = outcomeOf(benchmark.ours);
@@ -76,7 +75,7 @@ export async function runContest(
   const rivals = others.splice(0, benchmark.rivals ?? 0);
   rivals.sort((a, b) => (a.figure.median - b.figure.median) * (better === "less" ? 1 : -1));
   const references = [...rivals, ...others];
-  return { name, what, unit, better, wanted, items, rounds, itemBytes, ours, references };
+  return { name, what, unit, better, tableExtras, items, rounds, itemBytes, ours, references };
 }
 
 /** Has Rollcall take turns with itself in other processes, which run another commit. Returns an outcome for each crew. */
@@ -130,12 +129,10 @@ function extrasOf(laps: readonly Lap[]): Readonly<Record<string, Summary>> {
 }
 
 function compare(ours: Outcome, other: Outcome): Reference {
-  const ratios = ours.figures.map((figure, round) => {
-    const theirs = other.figures[round] ?? other.figure.median;
-    // Both can be 0.
-    return figure === theirs ? 1 : figure / theirs;
-  });
-  return { ...other, ratios, ratio: summarize(ratios) };
+  const ratios = ours.figures.map((figure, round) =>
+    ratioOf(figure, other.figures[round] ?? other.figure.median),
+  );
+  return { ...other, ratios };
 }
 
 function perItem(sent: ItemBytes, items: number): ItemBytes {

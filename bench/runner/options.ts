@@ -1,9 +1,7 @@
 import { parseArgs } from "node:util";
 import { BENCHMARKS } from "../benchmarks.ts";
 import type { Benchmark } from "../contest.ts";
-
-/** The page that `--docs` writes to. The users' page has a selection, and no goals. */
-const DOCS_PAGE = "docs/internals/benchmarks.md";
+import { PAGES } from "../results/pages.ts";
 
 const DEFAULT_PASSES = 4;
 
@@ -15,7 +13,7 @@ export const USAGE = `npm run bench -- [options]
   --items N          items in a round, such as the clients of channel-recovery (default: what each benchmark says)
   --json             writes JSON to standard output, and the table to standard error
   --json-file FILE   writes JSON to a file besides
-  --docs             also replaces the table in ${DOCS_PAGE}
+  --docs             also replaces the tables in ${PAGES.users} and ${PAGES.internal}
   --against COMMIT   runs Rollcall in turns with that commit's library, and says which rows differ by more than the noise
   --passes N         with --against: how often each row is measured in new processes (default: ${DEFAULT_PASSES})
   --profile FOLDER   runs Rollcall alone, and writes a CPU profile of each of its processes`;
@@ -28,7 +26,7 @@ export interface BenchOptions {
   readonly items: number | undefined;
   readonly json: boolean;
   readonly jsonFile: string | undefined;
-  readonly docs: string | undefined;
+  readonly docs: boolean;
   readonly profile: string | undefined;
   readonly against: { readonly commit: string; readonly passes: number } | undefined;
 }
@@ -59,7 +57,7 @@ export function readOptions(argv: readonly string[]): BenchOptions | undefined {
     items: readCount("--items", values.items, MOST_ITEMS),
     json: values.json,
     jsonFile: values["json-file"],
-    docs: values.docs ? DOCS_PAGE : undefined,
+    docs: values.docs,
     profile: values.profile,
     against: commit === undefined ? undefined : { commit, passes },
   };

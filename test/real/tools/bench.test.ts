@@ -26,7 +26,7 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
   expect(machine.cores).toBeGreaterThan(0);
   expect(rows.map(({ name }) => name)).toStrictEqual(BENCHMARKS.map(({ name }) => name));
   for (const { name, ours, references, unit } of rows) {
-    // On a busy machine, a round this short may have no answer in time. For bytes, 0 is the goal.
+    // On a busy machine, a round this short may have no answer in time. A server without members reads 0 bytes.
     if (unit === "% of capacity" || unit === "bytes per emit")
       expect(ours.figure.min, name).toBeGreaterThanOrEqual(0);
     else if (unit === "failed reads") expect(ours.figure.max, name).toBe(0);
@@ -34,7 +34,7 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
     const benchmark = benchmarkNamed(name);
     expect(references.length, name).toBe(benchmark.quickAlone ? 0 : benchmark.references.length);
     const canBeZero = unit === "bytes per emit" || unit === "failed reads";
-    for (const { name: other, ratio } of references)
-      expect(ratio.min, `${name}: ${other}`).toBeGreaterThan(canBeZero ? -1 : 0);
+    for (const { name: other, ratios } of references)
+      expect(Math.min(...ratios), `${name}: ${other}`).toBeGreaterThan(canBeZero ? -1 : 0);
   }
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type BenchReport, replaceFigures, writeReport } from "../../../bench/results/report.ts";
+import { type BenchReport, replaceFigures, writeRatio, writeReport } from "../../../bench/results/report.ts";
 import type { Outcome, Row } from "../../../bench/runner/contest-run.ts";
 
 const outcome: Outcome = {
@@ -16,14 +16,18 @@ const row: Row = {
   what: "processes joined to groups",
   unit: "joins a second",
   better: "more",
-  wanted: { ratio: 0.3, figure: 2_000, extras: { "longest wait, ms": 7 } },
   items: 100,
   rounds: 2,
   itemBytes: { toAll: 40, toOne: 0 },
   ours: outcome,
   references: [
-    { ...outcome, name: "plain publish", ratios: [], ratio: { median: 0.4, min: 0.35, max: 0.43 } },
-    { ...outcome, name: "plain request", ratios: [], ratio: { median: 2, min: 1, max: 3 } },
+    {
+      ...outcome,
+      name: "plain publish",
+      figure: { median: 2_500, min: 2_000, max: 3_000 },
+      ratios: [0.3, 0.55],
+    },
+    { ...outcome, name: "plain request", figure: { median: 500, min: 300, max: 700 }, ratios: [1.29, 3.67] },
   ],
 };
 
@@ -55,16 +59,8 @@ describe("the benchmark report", () => {
     );
   });
 
-  test("the benchmark report marks each target as reached or missed", () => {
-    expect(reportOf([row])).toMatch(/plain publish .* ≥ 2,000 missed; ≥ 0\.30 × reached/);
-    expect(reportOf([row])).toMatch(/longest wait, ms .* ≤ 7 reached/);
-    const less = reportOf([{ ...row, better: "less" }]);
-    expect(less).toMatch(/≤ 2,000 reached; ≤ 0\.30 × missed/);
-  });
-
-  test("the benchmark report does not check performance targets after a quick run", () => {
+  test("the benchmark report says when it is of a quick run", () => {
     const report = reportOf([row], true);
-    expect(report).not.toMatch(/reached|missed/);
     expect(report).toContain("it shows that the bench works, and judges nothing");
   });
 
@@ -96,10 +92,26 @@ test("a failed benchmark is listed below the other rows", () => {
   expect(report).toMatch(/\| \*\*joins\*\*.*\*\*calls failed:\*\* timeout/s);
 });
 
-test("the wanted ratio of an extra metric is judged beside its reference", () => {
-  const wanted = { extraRatios: { "plain request": { "longest wait, ms": 0.5 } } };
-  const lines = reportOf([{ ...row, wanted }]).split("\n");
-  expect(lines.filter((line) => line.includes("×"))).toEqual([
-    expect.stringMatching(/plain request .* 1\.00 .* ≤ 0\.50 × missed/),
+test.each([
+  [34 / 39_659, "0.00086"],
+  [0.058, "0.058"],
+  [0, "0"],
+  [1, "1.00"],
+  [697.12, "697"],
+])("the ratio %d is written as %s", (ratio, text) => {
+  expect(writeRatio(ratio)).toBe(text);
+});
+
+test("an infinite ratio survives saving the report as JSON", () => {
+  const references = [{ ...outcome, ratios: [1, Number.POSITIVE_INFINITY] }];
+  expect(reportOf(JSON.parse(JSON.stringify([{ ...row, references }])))).toContain("1.00 – ∞");
+});
+
+test("extra metrics that a benchmark leaves out of the table are listed below it", () => {
+  const ours = { ...outcome, extras: { ...outcome.extras, memory: outcome.figure } };
+  const lines = reportOf([{ ...row, ours, tableExtras: ["memory"] }]).split("\n");
+  expect(lines.filter((line) => /memory|longest wait/.test(line))).toEqual([
+    expect.stringMatching(/^\| joins: memory /),
+    "  - longest wait, ms: 7",
   ]);
 });

@@ -1,0 +1,86 @@
+import { readFileSync, writeFileSync } from "node:fs";
+import type { Outcome, Row } from "../runner/contest-run.ts";
+import { BEST_RIVAL, type Line, REFERENCE_LABELS, type Source, TABLES, type Table } from "./labels.ts";
+import {
+  type BenchReport,
+  describeRun,
+  replaceFigures,
+  replaceWritten,
+  writeRatio,
+  written,
+} from "./report.ts";
+import { ratioOf } from "./statistics.ts";
+
+export const PAGES = { users: "docs/benchmarks.md", internal: "docs/internals/benchmarks.md" };
+
+const COMMAND = "bench -- --docs";
+const NOT_MEASURED = "–";
+
+interface Figure {
+  readonly contestant: string;
+  readonly median: number;
+  readonly better: Row["better"];
+}
+
+/**
+ * Writes one run into both benchmark pages. The report may be the parsed file of `--json-file`.
+ *
+ * @throws Error if a page lacks a marker. Neither page is changed then.
+ */
+export function writePages(report: BenchReport, pages = PAGES): void {
+  const internal = replaceFigures(readFileSync(pages.internal, "utf8"), report);
+  let users = replaceWritten(readFileSync(pages.users, "utf8"), COMMAND, describeRun(report), "machine");
+  for (const [name, table] of Object.entries(TABLES))
+    users = replaceWritten(users, COMMAND, writeTable(table, report.rows), name);
+  writeFileSync(pages.internal, internal);
+  writeFileSync(pages.users, users);
+}
+
+function writeTable({ kind, headings, lines }: Table, rows: readonly Row[]): string {
+  const textColumns = kind === "named ratio" ? [0, 2] : [0];
+  const rule = headings.map((_, column) => (textColumns.includes(column) ? "---" : "--:"));
+  return [headings, rule, ...lines.map((line) => cellsOf(kind, line, rows))]
+    .map((cells) => `| ${headings.map((_, column) => cells[column] ?? "").join(" | ")} |`)
+    .join("\n");
+}
+
+function cellsOf(kind: Table["kind"], [label, ...sources]: Line, rows: readonly Row[]): readonly string[] {
+  const figures = sources.map((source) => findFigure(source, rows));
+  if (kind === "figures") return [label, ...figures.map(figureCell)];
+  const [ours, theirs] = figures;
+  const name = theirs?.contestant ?? NOT_MEASURED;
+  return [
+    label,
+    // A line without a label continues the one above it.
+    label === "" ? "" : figureCell(ours),
+    ...(kind === "named ratio" ? [REFERENCE_LABELS[name] ?? name] : []),
+    figureCell(theirs),
+    ours === undefined || theirs === undefined ? NOT_MEASURED : ratioCell(ours, theirs),
+  ];
+}
+
+function findFigure({ benchmark, reference, extra }: Source, rows: readonly Row[]): Figure | undefined {
+  const row = rows.find(({ name }) => name === benchmark);
+  const outcome = row && findOutcome(row, reference);
+  if (row === undefined || outcome === undefined) return undefined;
+  const summary = extra === undefined ? outcome.figure : outcome.extras[extra];
+  const better = extra === undefined ? row.better : "less";
+  return summary && { contestant: outcome.name, median: summary.median, better };
+}
+
+function findOutcome({ ours, references }: Row, reference: Source["reference"]): Outcome | undefined {
+  if (reference === undefined) return ours;
+  return reference === BEST_RIVAL ? references[0] : references.find(({ name }) => name === reference);
+}
+
+function figureCell(figure: Figure | undefined): string {
+  return figure === undefined ? NOT_MEASURED : written(figure.median);
+}
+
+/** Bold where Rollcall loses by enough to show in the printed ratio. */
+function ratioCell(ours: Figure, theirs: Figure): string {
+  const ratio = ratioOf(ours.median, theirs.median);
+  const text = writeRatio(ratio);
+  const loses = ours.better === "more" ? ratio < 1 : ratio > 1;
+  return loses && text !== writeRatio(1) ? `**${text}**` : text;
+}

@@ -1,0 +1,88 @@
+import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { HAS_ERLANG } from "../../../bench/baselines/erlang.ts";
+import { benchmarkNamed } from "../../../bench/benchmarks.ts";
+import { P99 } from "../../../bench/measuring/latency.ts";
+import { BEST_RIVAL, REFERENCE_LABELS, TABLES } from "../../../bench/results/labels.ts";
+import { PAGES, writePages } from "../../../bench/results/pages.ts";
+import type { BenchReport } from "../../../bench/results/report.ts";
+import { summarize } from "../../../bench/results/statistics.ts";
+
+/** Each p99 is 100 above its median. */
+function reportOf(name: string, ours: number, references: Record<string, number>): BenchReport {
+  const outcome = ([name, median]: [string, number]) => ({
+    name,
+    figure: summarize([median]),
+    extras: { [P99]: summarize([median + 100]) },
+    ratios: [7],
+  });
+  const row = {
+    ...benchmarkNamed(name),
+    rounds: 3,
+    ours: outcome(["rollcall", ours]),
+    references: Object.entries(references).map(outcome),
+  };
+  const machine = { cores: 64, loadAverage: [0] };
+  return JSON.parse(
+    JSON.stringify({ startedAt: "2001-02-03T04:05:06Z", machine, rows: [row], failures: [] }),
+  );
+}
+
+function copyPages(): typeof PAGES {
+  const folder = mkdtempSync(join(tmpdir(), "rollcall-pages-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const pages = { users: join(folder, "users.md"), internal: join(folder, "internal.md") };
+  copyFileSync(PAGES.users, pages.users);
+  copyFileSync(PAGES.internal, pages.internal);
+  return pages;
+}
+
+function pagesOf(report: BenchReport): readonly [users: string, internal: string] {
+  const pages = copyPages();
+  writePages(report, pages);
+  const read = (path: string): string => readFileSync(path, "utf8").replace(/ +/g, " ");
+  return [read(pages.users), read(pages.internal)];
+}
+
+test("every label refers to an existing benchmark and reference", () => {
+  const sources = Object.values(TABLES).flatMap(({ lines }) => lines.flatMap(([, ...each]) => each));
+  for (const { benchmark, reference } of sources) {
+    const { references, rivals } = benchmarkNamed(benchmark);
+    const names = references.map(({ name }) => name);
+    if (reference === BEST_RIVAL) expect(rivals, benchmark).toBeGreaterThan(1);
+    else if (reference !== undefined && (HAS_ERLANG || !reference.startsWith("Erlang")))
+      expect(names, benchmark).toContain(reference);
+  }
+  expect(sources.map(({ reference }) => reference)).toEqual(
+    expect.arrayContaining(Object.keys(REFERENCE_LABELS)),
+  );
+});
+
+test("both pages get the same date, machine and ratios", () => {
+  for (const page of pagesOf(reportOf("call", 100, { "plain request": 400 }))) {
+    expect(page).toContain("Medians of 3 rounds each, measured on 2001-02-03: 64 cores");
+    expect(page).toContain("request | 400 | 0.25 |");
+    expect(page).toContain("request | 500 | 0.40 |");
+  }
+});
+
+test.each([
+  ["a lower rate is bold", "strict-64", { redlock: 600 }, "300 | `redlock` | 600 | **0.50**"],
+  ["a higher rate is plain", "strict-64", { redlock: 150 }, "300 | `redlock` | 150 | 2.00"],
+  ["a longer time is bold", "strict", { redlock: 150 }, "300 | `redlock` | 150 | **2.00**"],
+  ["a tie is plain", "strict", { redlock: 299 }, "300 | `redlock` | 299 | 1.00"],
+  ["the best rival is named", "socket-io-all", { best: 200, next: 100 }, "300 | best | 200 | 1.50"],
+  ["a missing reference has no figure", "register", {}, "register a name, median µs | 300 | – | –"],
+  ["a missing benchmark keeps no old figure", "joins", {}, "calls a second | – | – | –"],
+])("on the users' page, %s", (_, name, references, cells) => {
+  expect(pagesOf(reportOf(name, 300, references))[0]).toContain(`| ${cells} |`);
+});
+
+test("a missing marker in one page leaves the other unchanged", () => {
+  const pages = copyPages();
+  writeFileSync(pages.users, "no markers");
+  expect(() => writePages(reportOf("call", 1, {}), pages)).toThrow("needs these two lines");
+  expect(readFileSync(pages.internal, "utf8")).toBe(readFileSync(PAGES.internal, "utf8"));
+});

@@ -116,6 +116,7 @@ export class ScopeNames implements Names {
     const scope = this.#scope;
     const begin = (wait: WaitOptions) => {
       const pid = options?.pid === undefined ? undefined : toPid(options.pid);
+      this.#waiting.turns.recordRelease(name);
       return (
         requests.rejectIfFull(wait) ??
         requests.submit(wait, (request) => ({ kind: "unregister", request, scope, name, pid }))

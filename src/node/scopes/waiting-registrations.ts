@@ -4,7 +4,6 @@ import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts
 import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { NameTakenError } from "../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { fraction, type Random } from "../../kernel/random.ts";
 import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import type { NameReader } from "../../machine/types.ts";
@@ -13,21 +12,12 @@ import { memoryOfRequest } from "../../runtime/machine-requests.ts";
 import { remainderOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { EventStreams, Watcher } from "../../runtime/watches/event-streams.ts";
 import type { NodeCore } from "../core.ts";
+import { RegistrationTurns, type Turn } from "./registration-turns.ts";
 
 /** How often a waiter checks for what no name event reports: that this node drains, or that a remote process has ended. */
 const CHECK_MS = 5_000;
 /** The delay after a refusal in favour of a holder that this node does not know, and whose release it may never see. */
 const QUICK_RETRY_MS = 50;
-/** A queue that gets the name competes at full speed for one turn, within these bounds. Shorter turns cost more pauses. */
-const MIN_TURN_MS = 250;
-const MAX_TURN_MS = 1_000;
-const TURN_ROUND_TRIPS = 30;
-/** After its turn, a queue yields for at most this long, because some peers never yield, such as those of 0.4.0. */
-const MAX_YIELD_MS = 2_000;
-/** A yielding queue pauses for one round trip, and a random part of this many, so that any of several such queues can win. */
-const PAUSE_SPREAD = 4;
-/** Added to the measured round trip, for the peer's own work and the resolution of timers. */
-const ROUND_TRIP_MARGIN_MS = 2;
 
 interface Waiter extends Linked<Waiter> {
   readonly name: string;
@@ -42,9 +32,9 @@ interface Waiter extends Linked<Waiter> {
 export class WaitingRegistrations {
   /** The number of calls that wait, or have waited and are trying again. */
   size = 0;
+  readonly turns: RegistrationTurns;
   readonly #core: NodeCore;
   readonly #reader: NameReader;
-  readonly #random: Random;
   readonly #streams: EventStreams<NameEvent>;
   /** By the waiting process's node and the name, so that a node that hangs delays only its own processes. */
   readonly #queues = new Map<string, RegistrationQueue>();
@@ -52,7 +42,7 @@ export class WaitingRegistrations {
   constructor(core: NodeCore, reader: NameReader, streams: EventStreams<NameEvent>) {
     this.#core = core;
     this.#reader = reader;
-    this.#random = core.random.fork("name-turns");
+    this.turns = new RegistrationTurns(core);
     this.#streams = streams;
   }
 
@@ -67,7 +57,11 @@ export class WaitingRegistrations {
     const { clock, waits } = this.#core;
     const left = remainderOf(clock, wait);
     const key = `${nodeOfPid(pid)} ${name}`;
-    const queue = getOrCreate(this.#queues, key, () => new RegistrationQueue());
+    const queue = getOrCreate(
+      this.#queues,
+      key,
+      () => new RegistrationQueue(this.turns.open(name, this.#reader.whereis(name)?.pid)),
+    );
     const waiter: Waiter = { name, pid, older: undefined, newer: undefined, list: undefined };
     // The table may lag, so the first waiter asks once in any case. So does a repeated call, which may set new metadata.
     let mustClaim = queue.waiters.size === 0 || queue.byPid.get(pid).size > 0;
@@ -78,15 +72,22 @@ export class WaitingRegistrations {
     waits.budget.take(bytes);
     try {
       for (let isRetry = false; ; isRetry = true) {
+        // A release during the pause means that a peer has had the name, so pause again.
+        for (let seen = -1; seen !== queue.releases; ) {
+          seen = queue.releases;
+          const isNext = waiter.older === undefined && this.#reader.whereis(name) === undefined;
+          const pauseMs = isNext ? this.turns.pauseMs(queue.turn) : 0;
+          if (pauseMs > 0 && 2 * pauseMs < left().timeoutMs)
+            await this.#sleep(queue, waiter, meta, left(), pauseMs);
+        }
         this.#core.checkOpen();
         const { releases } = queue;
         if (mustClaim || this.#mayGetName(waiter) || this.#core.processes.find(pid) === undefined) {
           try {
             // If a retry finds that the process holds the name, it was given the name, together with its metadata.
             const registration = await claim(left(), isRetry);
-            if (queue.yieldingSinceMs !== undefined || queue.turnSinceMs === undefined)
-              queue.turnSinceMs = monotonicNow(clock);
-            queue.yieldingSinceMs = undefined;
+            this.turns.recordGrant(queue.turn);
+            if (queue.waiters.size === 1) this.turns.save(registration.name, queue.turn, pid);
             return registration;
           } catch (error) {
             if (!(error instanceof NameTakenError)) throw error;
@@ -97,13 +98,6 @@ export class WaitingRegistrations {
         // The holder that caused the refusal may have released the name before the refusal arrived.
         mustClaim = queue.releases !== releases && this.#mayGetName(waiter);
         if (!mustClaim) await this.#sleep(queue, waiter, meta, left());
-        // A release during the pause means that a peer has had the name, so pause again.
-        for (let seen = -1; seen !== queue.releases; ) {
-          seen = queue.releases;
-          const pauseMs = this.#pauseBeforeClaim(queue, waiter);
-          if (pauseMs > 0 && 2 * pauseMs < left().timeoutMs)
-            await this.#sleep(queue, waiter, meta, left(), pauseMs);
-        }
       }
     } finally {
       waits.budget.release(bytes);
@@ -114,20 +108,6 @@ export class WaitingRegistrations {
   #mayGetName({ name, older, pid }: Waiter): boolean {
     const holder = this.#reader.whereis(name)?.pid;
     return holder === undefined ? older === undefined : holder === pid;
-  }
-
-  /** Returns how long to leave a free name to other nodes. Without a pause, the node nearest to the arbiter would always win. */
-  #pauseBeforeClaim(queue: RegistrationQueue, { name, older }: Waiter): number {
-    const { clock, machine, roundTrips, self } = this.#core;
-    if (queue.turnSinceMs === undefined || older !== undefined || this.#reader.whereis(name) !== undefined)
-      return 0;
-    const nowMs = monotonicNow(clock);
-    const roundTripMs = roundTrips.longestMs + ROUND_TRIP_MARGIN_MS;
-    const turnMs = Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, TURN_ROUND_TRIPS * roundTripMs));
-    if (nowMs - queue.turnSinceMs < turnMs || machine.nodes().every(({ id }) => id === self)) return 0;
-    queue.yieldingSinceMs ??= nowMs;
-    if (nowMs - queue.yieldingSinceMs > MAX_YIELD_MS) return 0;
-    return roundTripMs * (1 + PAUSE_SPREAD * fraction(this.#random));
   }
 
   async #sleep(
@@ -174,9 +154,8 @@ class RegistrationQueue implements Watcher<NameEvent> {
   /** False until a waiter sleeps, so that registering a free name needs no events. */
   isWatching = false;
   releases = 0;
-  /** When a waiter first got the name, or first got it again after yielding. */
-  turnSinceMs: number | undefined;
-  yieldingSinceMs: number | undefined;
+
+  constructor(readonly turn: Turn) {}
 
   push(event: NameEvent): void {
     if (event.kind === "registered")

@@ -232,12 +232,13 @@ export class RemoteCommands {
     }
     serving.bytes = bytes;
     this.#budget.take(bytes);
-    const task = this.#owner.execute(command, 0, (outcome) => {
+    const done = (outcome: Outcome) => {
       serving.task = undefined;
       // Only registrations can be undone. A transfer is final, since the name cannot be returned to its previous holder.
       if (outcome.kind === "registered" && command.kind === "register") serving.registered = outcome.id;
       this.#finish(from, request, serving, outcome);
-    });
+    };
+    const task = this.#owner.execute(command, 0, done, from);
     if (serving.outcome === undefined) serving.task = task;
   }
 

@@ -25,7 +25,7 @@ interface QueuedUpdate extends Linked<QueuedUpdate> {
   readonly change: Change;
   readonly wait: WaitOptions;
   readonly leftMs: () => number;
-  /** True during a write that changes nothing. Such a write keeps the revision, so the next update need not wait for it. */
+  /** True during a write that changes nothing, or that took effect at once on this node. The next update need not wait for it. */
   isOverlappable?: boolean;
   /** Resolves when the update may write, or with its result if it was part of a shared write. */
   turn?: Wait<Registration | undefined>;
@@ -49,7 +49,7 @@ export class NameUpdates {
   }
 
   async run(name: string, change: Change, wait: WaitOptions): Promise<Registration> {
-    const { clock, failures, requests, self, waits } = this.#core;
+    const { clock, failures, requests, waits } = this.#core;
     const leftMs = countdown(clock, wait.timeoutMs);
     const left = () => stepOf(wait, Math.max(1, leftMs()));
     // Without `runWaiting`, so that an error from `change` keeps its own stack.
@@ -63,10 +63,12 @@ export class NameUpdates {
         // A queued update was admitted before, and must not be refused because of those behind it.
         const refusal = queued === undefined ? requests.rejectIfFull(wait) : undefined;
         if (refusal !== undefined) return refusal;
-        // A write on this node normally takes effect at once, so it queues only after a conflict.
-        if (current.node !== self || writes > 0)
-          queued ??= this.#enqueue(`${current.node} ${name}`, change, wait, leftMs);
-        if (queued !== undefined && !mayWrite(queued)) {
+        const key = `${current.node} ${name}`;
+        if (queued?.key !== key) {
+          if (queued !== undefined) this.#remove(queued);
+          queued = this.#enqueue(key, change, wait, leftMs);
+        }
+        if (!mayWrite(queued)) {
           try {
             queued.turn = new Wait<Registration | undefined>(waits, left()).chargeBytes(
               memoryOfRequest(name),
@@ -80,16 +82,16 @@ export class NameUpdates {
         }
         const meta = this.#apply(change, current.meta);
         writes += 1;
-        if (queued !== undefined && writes <= MAX_OVERLAPPING_WRITES)
-          this.#overlapIfUnchanged(name, queued, meta);
         try {
-          const answer = await this.#write(current, meta, left());
+          const writing = this.#write(current, meta, left());
+          if (writes <= MAX_OVERLAPPING_WRITES) this.#overlapIfVisible(name, queued, meta);
+          const answer = await writing;
           if (answer.kind !== "conflict") return expectRegistration(answer);
         } catch (error) {
           failQueueIfDown(queued, error);
           throw failures.explain(error, site, wait);
         } finally {
-          if (queued !== undefined) queued.isOverlappable = false;
+          queued.isOverlappable = false;
         }
       }
     } finally {
@@ -102,7 +104,7 @@ export class NameUpdates {
     return encodeMeta(this.#core, syncResult("change", change(meta)));
   }
 
-  #overlapIfUnchanged(name: string, update: QueuedUpdate, meta: Value): void {
+  #overlapIfVisible(name: string, update: QueuedUpdate, meta: Value): void {
     update.isOverlappable = this.#reader.visible(name)[0]?.meta.equals(meta) === true;
     if (update.isOverlappable) update.newer?.turn?.resolve(undefined);
   }
@@ -128,6 +130,10 @@ export class NameUpdates {
       if (current === undefined) break;
       await this.#writeShared(current, update);
     }
+    this.#remove(update);
+  }
+
+  #remove(update: QueuedUpdate): void {
     const { key, list } = update;
     list?.remove(update);
     if (list?.oldest === undefined) this.#queues.delete(key);
@@ -184,6 +190,6 @@ function isLate(update: QueuedUpdate | undefined): boolean {
 }
 
 /** The queued updates would otherwise report only that the name has no holder. */
-function failQueueIfDown(first: QueuedUpdate | undefined, error: unknown): void {
-  if (error instanceof NodeDownError) for (const { turn } of first?.list ?? []) turn?.reject(error);
+function failQueueIfDown(first: QueuedUpdate, error: unknown): void {
+  if (error instanceof NodeDownError) for (const { turn } of first.list ?? []) turn?.reject(error);
 }

@@ -49,7 +49,11 @@ describe("many waiters for one name", () => {
       expect(await bytesPerTurn(60)).toBeLessThan(1.3 * few);
     }));
 
-  test("every node gets turns with a busy name", () =>
+  test.each([
+    [3, "exit"],
+    [1, "exit"],
+    [1, "unregister"],
+  ])("every node gets turns with a busy name, with %i callers each that release by %s", (callers, release) =>
     withHeldName(async (sim, a) => {
       await a.names.unregister("n");
       const holders: ClusterNode[] = [];
@@ -59,12 +63,27 @@ describe("many waiters for one name", () => {
           await node.names.register("n", process, WAIT);
           holders.push(node);
           await sim.sleep(200);
-          process.exit();
+          if (release === "exit") process.exit();
+          else await node.names.unregister("n");
         }
       }
-      await Promise.all(sim.nodes.flatMap((node) => times(3, () => takeTurns(node))));
+      await Promise.all(sim.nodes.flatMap((node) => times(callers, () => takeTurns(node))));
       for (const node of sim.nodes)
         expect(holders.filter((holder) => holder === node).length).toBeGreaterThan(10);
+    }),
+  );
+
+  test("a caller does not pause for a name that has been free for a while", () =>
+    withHeldName(async (sim, a, b) => {
+      await a.names.unregister("n");
+      for (let turn = 0; turn < 3; turn += 1) {
+        await sim.sleep(2_000);
+        const process = b.spawn();
+        const registered = b.names.register("n", process, WAIT);
+        expect(b.stats().awaitingNames).toBe(0);
+        await registered;
+        process.exit();
+      }
     }));
 
   test("waiters add no traffic while the name stays held", () =>
@@ -155,6 +174,44 @@ describe("many updates of one name", () => {
       const results = await Promise.all(times(500, update));
       expect(new Set(results)).toEqual(new Set([...times(400, increment), "SyntaxError"]));
       expect(a.names.whereis("n")?.meta).toBe(400);
+    }));
+
+  /** Calls `update` on the holder's node every millisecond, until `others` settles. Returns the results of those calls. */
+  async function updateRapidly(sim: Simulation, holder: ClusterNode, others: Promise<unknown>) {
+    const results: Promise<number>[] = [];
+    const hasEnded = codeOf(others);
+    do {
+      const update = holder.names.update("n", increment, { timeoutMs: 1_500 });
+      results.push(update.then(({ meta }) => meta as number));
+    } while ((await Promise.race([hasEnded, sim.sleep(1)])) === undefined);
+    return await Promise.all(results);
+  }
+
+  test("a holder that updates all the time lets other nodes write, and its own updates stay in order", () =>
+    withHeldName(async (sim, a, b, c) => {
+      const others = Promise.all(
+        times(20, (index) => (index % 2 === 0 ? b : c).names.update("n", increment, { timeoutMs: 3_000 })),
+      );
+      const own = await updateRapidly(sim, a, others);
+      expect(new Set((await others).map(({ revision }) => revision)).size).toBe(20);
+      expect(own).toEqual([...own].sort((left, right) => left - right));
+      expect(a.names.whereis("n")?.meta).toBe(own.length + 20);
+    }));
+
+  test("a node that freezes during its turn does not make the holder's updates time out", () =>
+    withHeldName(async (sim, a, b) => {
+      void codeOf(b.names.update("n", increment, PATIENT));
+      let delayed: Promise<string> | undefined;
+      for (let tries = 0; tries < 1_000 && delayed === undefined; tries += 1) {
+        await sim.sleep(1);
+        const before = a.names.whereis("n")?.meta;
+        const update = codeOf(a.names.update("n", increment, { timeoutMs: 500 }));
+        if (a.names.whereis("n")?.meta === before) delayed = update;
+      }
+      sim.pause(b);
+      expect(await Promise.race([delayed, sim.sleep(100)])).toBeUndefined();
+      expect(await delayed).toBe("OK");
+      sim.resume(b);
     }));
 
   test("updates that change nothing do not take a round trip each", () =>

@@ -14,6 +14,9 @@ import type { GroupEvent, Member } from "./types.ts";
 
 export type GroupChange = Extract<GroupEvent, { readonly group: string }>;
 
+/** Up to this size, rebuilding the member list after a change is cheap, and a group needs no index of positions. */
+const MAX_UNINDEXED_SIZE = 32;
+
 const NONE: readonly GroupChange[] = Object.freeze([]);
 const RELEASED = { kind: "released" } as const;
 type LeaveReason = ExitReason | typeof RELEASED;
@@ -178,11 +181,22 @@ export class GroupTable {
   }
 
   localMembers(group: string): readonly Member[] {
-    return this.#localLists.of(group).copy();
+    return this.localList(group).copy();
   }
 
   localList(group: string): MemberList {
     return this.#localLists.of(group);
+  }
+
+  memberAt(group: string, position: number, isLocal = false): Member | undefined {
+    const found = this.#groups.get(group);
+    if (found !== undefined && found.size > MAX_UNINDEXED_SIZE)
+      return found.at(position, isLocal ? this.#self : undefined)?.toMember();
+    return (isLocal ? this.#localLists : this.#lists).of(group).all[position];
+  }
+
+  runsOf(group: string): Iterable<readonly [NodeId, number]> {
+    return this.#groups.get(group)?.runs() ?? [];
   }
 
   member(group: string, pid: Pid): Member | undefined {

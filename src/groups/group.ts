@@ -1,5 +1,6 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { Entry } from "./entry.ts";
+import { PositionIndex } from "./position-index.ts";
 
 /** Groups up to this size use a plain array. Scanning so few members is fast, and even an empty Map takes 200 bytes. */
 const MAX_ARRAY_SIZE = 8;
@@ -58,6 +59,19 @@ export class Group {
     return this.#members.reduce((count, entry) => (entry.owner.id === node ? count + 1 : count), 0);
   }
 
+  /** Returns the entry at a position of `entries()`, or of `entriesOn(node)`. */
+  at(position: number, node?: NodeId): Entry | undefined {
+    if (this.#members instanceof LargeGroup) return this.#members.at(position, node);
+    return [...(node === undefined ? this.#members : this.entriesOn(node))][position];
+  }
+
+  /** Splits `entries()` into runs of members on one node. */
+  runs(): Iterable<readonly [NodeId, number]> {
+    return this.#members instanceof LargeGroup
+      ? this.counts()
+      : this.#members.map(({ owner }) => [owner.id, 1]);
+  }
+
   /** Returns the member count of each node that has members. */
   counts(): ReadonlyMap<NodeId, number> {
     if (this.#members instanceof LargeGroup) return this.#members.counts();
@@ -72,6 +86,8 @@ interface NodeMemberList {
   first: Entry | undefined;
   last: Entry | undefined;
   size: number;
+  /** Built by the first read by position, so that only groups that are picked from pay for it. */
+  positions?: PositionIndex<Entry> | undefined;
 }
 
 class LargeGroup {
@@ -86,6 +102,7 @@ class LargeGroup {
     const list = this.#listFor(entry);
     link(list, list.last, entry);
     list.last = entry;
+    list.positions?.put(entry);
     list.size += 1;
     this.size += 1;
   }
@@ -95,12 +112,15 @@ class LargeGroup {
     link(list, before.previous, after);
     link(list, after, before.next);
     unlink(before);
+    list.positions?.put(after);
   }
 
   remove(entry: Entry): void {
     const list = this.#listFor(entry);
     link(list, entry.previous, entry.next);
     unlink(entry);
+    list.positions?.remove(entry);
+    if (list.positions?.isMostlyEmpty) list.positions = undefined;
     list.size -= 1;
     if (list.size === 0) this.#byNode.delete(entry.owner.id);
     this.size -= 1;
@@ -120,6 +140,19 @@ class LargeGroup {
     const counts = new Map<NodeId, number>();
     for (const [node, { size }] of this.#byNode) counts.set(node, size);
     return counts;
+  }
+
+  at(position: number, only?: NodeId): Entry | undefined {
+    let rest = position;
+    for (const [node, list] of this.#byNode) {
+      if (only !== undefined && node !== only) continue;
+      if (rest < list.size) {
+        list.positions ??= new PositionIndex(this.on(node));
+        return list.positions.at(rest);
+      }
+      rest -= list.size;
+    }
+    return undefined;
   }
 
   *on(node: NodeId): IterableIterator<Entry> {

@@ -175,7 +175,10 @@ export interface GroupReader {
   /** Returns the same list object until the group changes. */
   memberList(group: string): MemberList;
   localMembers(group: string): readonly Member[];
-  localList(group: string): MemberList;
+  /** Returns one element of `members` or `localMembers`, without listing a large group. It must not be modified. */
+  memberAt(group: string, position: number, isLocal?: boolean): Member | undefined;
+  /** Splits `members` into runs of consecutive members on one node. */
+  runsOf(group: string): Iterable<readonly [node: NodeId, length: number]>;
   member(group: string, pid: Pid): Member | undefined;
   /** Returns how many bytes the table would grow if these local processes joined the group or got this metadata. */
   growthOf(group: string, pids: readonly Pid[], meta: Value | undefined): number;

@@ -40,7 +40,7 @@ export class ScopeGroups implements Groups {
     this.messaging = new GroupMessaging(core, scope, reader);
     this.#scope = scope;
     this.#reader = reader;
-    this.#picker = new MemberPicker(reader, core.random.fork(`pick:${scope}`), ({ node }) =>
+    this.#picker = new MemberPicker(reader, core.self, core.random.fork(`pick:${scope}`), (node) =>
       rankOf(core, node),
     );
     this.streams = new EventStreams<GroupEvent>({
@@ -189,7 +189,7 @@ function rankOf({ drainDeadline, machine, self }: NodeCore, node: NodeId): numbe
   return (node === self ? drainDeadline.isSet : machine.isLeaving(node)) ? RANK.draining : RANK.available;
 }
 
-/** A random pick draws this often before it looks at every member of the group. */
+/** A random pick draws this often before it looks at every node of the group. */
 const MAX_DRAWS = 8;
 
 /** Chooses one member of a group. */
@@ -198,27 +198,28 @@ class MemberPicker {
   readonly #random: Random;
   /** The next round-robin position of each group. */
   readonly #cursors = new Map<string, number>();
-  readonly #rankOf: (member: Member) => number;
+  readonly #self: NodeId;
+  readonly #rankOf: (node: NodeId) => number;
 
-  constructor(reader: GroupReader, random: Random, rank: (member: Member) => number) {
+  constructor(reader: GroupReader, self: NodeId, random: Random, rank: (node: NodeId) => number) {
     this.#rankOf = rank;
     this.#reader = reader;
+    this.#self = self;
     this.#random = random;
   }
 
   pick(group: string, strategy: PickStrategy): Member | undefined {
-    const near = strategy === "nearest" ? this.#pickRandom(this.#reader.localList(group).all) : undefined;
-    if (near !== undefined && this.#rankOf(near) === RANK.available) return near;
-    const list = this.#reader.memberList(group);
+    const near = strategy === "nearest" ? this.#pickRandom(group, true) : undefined;
+    if (near !== undefined && this.#rankOf(near.node) === RANK.available) return near;
     if (strategy === "nearest" || strategy === "random") {
-      const best = this.#pickBest(list.all);
-      return near !== undefined && best !== undefined && this.#rankOf(near) <= this.#rankOf(best)
+      const best = this.#pickBest(group);
+      return near !== undefined && best !== undefined && this.#rankOf(near.node) <= this.#rankOf(best.node)
         ? near
         : best;
     }
-    if (strategy === "roundRobin") return this.#pickRoundRobin(group, list.all);
+    if (strategy === "roundRobin") return this.#pickRoundRobin(group);
     if (typeof strategy === "object" && strategy !== null && typeof strategy.hash === "string") {
-      return this.#pickByHash(strategy.hash, list.all);
+      return this.#pickByHash(strategy.hash, this.#reader.memberList(group).all);
     }
     throw new InvalidArgumentError(
       "strategy",
@@ -227,33 +228,56 @@ class MemberPicker {
     );
   }
 
-  #pickBest(members: readonly Member[]): Member | undefined {
+  #pickBest(group: string): Member | undefined {
     for (let draws = 0; draws < MAX_DRAWS; draws += 1) {
-      const picked = this.#pickRandom(members);
-      if (picked === undefined || this.#rankOf(picked) === RANK.available) return picked;
+      const picked = this.#pickRandom(group, false);
+      if (picked === undefined || this.#rankOf(picked.node) === RANK.available) return picked;
     }
-    const best = members.reduce<number>((rank, member) => Math.min(rank, this.#rankOf(member)), RANK.suspect);
-    return this.#pickRandom(members.filter((member) => this.#rankOf(member) === best));
+    const runs = this.#bestRuns(group);
+    let rest = this.#draw(runs.reduce((sum, { length }) => sum + length, 0));
+    for (const { start, length } of runs) {
+      if (rest < length) return this.#reader.memberAt(group, start + rest);
+      rest -= length;
+    }
+    return undefined;
   }
 
-  #pickRandom(members: readonly Member[]): Member | undefined {
-    return members.length <= 1 ? members[0] : members[this.#random.u32() % members.length];
+  #pickRandom(group: string, isLocal: boolean): Member | undefined {
+    const count = this.#reader.count(group, isLocal ? this.#self : undefined);
+    return count === 0 ? undefined : this.#reader.memberAt(group, this.#draw(count), isLocal);
   }
 
-  #pickRoundRobin(group: string, members: readonly Member[]): Member | undefined {
-    const turn = this.#cursors.get(group) ?? 0;
+  #draw(count: number): number {
+    return count <= 1 ? 0 : this.#random.u32() % count;
+  }
+
+  #pickRoundRobin(group: string): Member | undefined {
+    let turn = this.#cursors.get(group) ?? 0;
     if (this.#cursors.size >= MAX_CURSORS) this.#cursors.clear();
-    const { length } = members;
-    let skipped = 0;
-    let best = Number.POSITIVE_INFINITY;
-    for (let offset = 0; offset < length && best !== RANK.available; offset += 1) {
-      const rank = this.#rankOf(members[(turn + offset) % length] as Member);
-      if (rank >= best) continue;
-      best = rank;
-      skipped = offset;
+    const count = this.#reader.count(group);
+    const position = turn % count;
+    let picked = count === 0 ? undefined : this.#reader.memberAt(group, position);
+    if (picked !== undefined && this.#rankOf(picked.node) !== RANK.available) {
+      // A run that ends before the position is reached in the next round.
+      const distances = this.#bestRuns(group).map(({ start, length }) =>
+        position < start + length ? Math.max(0, start - position) : count + start - position,
+      );
+      turn += Math.min(...distances);
+      picked = this.#reader.memberAt(group, turn % count);
     }
-    this.#cursors.set(group, turn + skipped + 1);
-    return members[(turn + skipped) % length];
+    this.#cursors.set(group, turn + 1);
+    return picked;
+  }
+
+  /** Returns the positions of the members with the lowest rank. */
+  #bestRuns(group: string): readonly { readonly start: number; readonly length: number }[] {
+    let end = 0;
+    const runs = Array.from(this.#reader.runsOf(group), ([node, length]) => {
+      end += length;
+      return { start: end - length, length, rank: this.#rankOf(node) };
+    });
+    const best = Math.min(...runs.map(({ rank }) => rank));
+    return runs.filter(({ rank }) => rank === best);
   }
 
   /** Picks by rendezvous hashing: every node picks the same member, and a join or leave moves only that member's keys. */

@@ -1,4 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { Entry } from "../../../../src/groups/entry.ts";
+import { PositionIndex } from "../../../../src/groups/position-index.ts";
 import { type ClusterNode, defineObject, type Groups, type PickStrategy } from "../../../../src/index.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
 
@@ -67,6 +69,50 @@ describe("picking a group member", () => {
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["bc", "bc", "bc"]);
     await drain(b, c);
     expect(STRATEGIES.map((strategy) => picked(a.groups, strategy))).toEqual(["a", "abc", "abc"]);
+  });
+
+  test.each(STRATEGIES)("a %s pick after a join, update or leave reads few members", async (strategy) => {
+    const { a } = await start();
+    const spies = [vi.spyOn(Entry.prototype, "toMember"), vi.spyOn(PositionIndex.prototype, "put")];
+    onTestFinished(() => void vi.restoreAllMocks());
+    const workers = Array.from({ length: 300 }, () => a.spawn().pid);
+    for (const change of ["join", "join", "leave", "leave"] as const) {
+      for (const worker of workers) {
+        a.groups[change]("workers", worker);
+        a.groups.pick("workers", strategy);
+      }
+    }
+    for (const { mock } of spies) expect(mock.calls.length / (4 * workers.length)).toBeLessThan(3);
+  });
+
+  test("round robin follows the member list while a large group changes", async () => {
+    const { a, b, c, shells } = await start();
+    const workers = [a, b, c].flatMap((node) =>
+      Array.from({ length: 40 }, () => ({ node, pid: node.spawn().pid })),
+    );
+    for (let turn = 0; turn < 1_500; turn += 1) {
+      const { node, pid } = workers[(turn * 37) % workers.length] ?? expect.fail();
+      if (turn % 7 < 4) node.groups.join("workers", pid, { meta: turn });
+      else node.groups.leave("workers", [pid, pid, pid, pid]);
+      if (turn % 10 === 0) await shells.run(5);
+      const members = b.groups.members("workers");
+      expect(b.groups.pick("workers", "roundRobin")).toEqual(members[turn % members.length]);
+      expect(b.groups.pick("workers")?.node).toBe(b.id);
+    }
+    expect(b.groups.count("workers")).toBeGreaterThan(50);
+  });
+
+  test.each(["a", "b", "c"] as const)("picks skip the many members of suspect node %s", async (name) => {
+    const { groups, shells, suspect, [name]: node } = await start();
+    node.groups.join(
+      "workers",
+      Array.from({ length: 200 }, () => node.spawn()),
+    );
+    await shells.run(100);
+    await suspect(name);
+    const others = "abc".replace(name, "");
+    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual([others, others, others]);
+    expect(picks(groups, "roundRobin").filter((each) => each === others[0])).toHaveLength(30);
   });
 
   test("a hash key keeps mapping to the same group member while that member's node drains", async () => {

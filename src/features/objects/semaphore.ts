@@ -1,7 +1,9 @@
+import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
+
 /** Limits concurrent operations. Waiters run in arrival order. */
 export class Semaphore {
   #free: number;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting = new BoundedQueue<() => void>({ name: "waiting", items: Number.MAX_SAFE_INTEGER });
 
   constructor(count: number) {
     this.#free = count;

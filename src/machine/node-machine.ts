@@ -313,7 +313,7 @@ export class NodeMachine implements NodeMachinePort {
     if (!this.#hlc.observe(stamp, this.#now)) this.#stampsRefused += 1;
     this.#stepMembership({ kind: "heard", from });
     for (const message of messages) this.#message(from, message);
-    this.#downs.recheck(from);
+    this.#downs.recheck(from, this.#scopes);
   }
 
   #message(from: NodeId, message: ClusterMessage): void {

@@ -49,12 +49,6 @@ export const MAX_UNKNOWN_HOLDERS = 100_000;
 /** Maximum commands queued for one name on one node. */
 export const MAX_QUEUED_PER_NAME = 10_000;
 
-/** A node gets a turn when its updates of a name have conflicted this often in a row, and for this long. */
-export const STARVED_UPDATE = { conflicts: 4, ms: 250 } as const;
-
-/** Maximum names whose conflicts a holder's node counts. Updates of further names get no turn until there is room. */
-export const MAX_CONTENDED_NAMES = 65_536;
-
 /** A coordinator releases its promises and starts again after this many unanswered requests: 2.1 s at first, if nearby. */
 export const MAX_PROMISE_REQUESTS = 3;
 

@@ -3,6 +3,7 @@ import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
+import { SHARD_SCOPE } from "../../kernel/internal-symbols.ts";
 import { copyString } from "../../kernel/validation/text.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { Claimer, ClaimResult } from "../arbiter/claimer.ts";
@@ -16,7 +17,7 @@ import {
   mergeSuperseded,
   splitSuperseded,
 } from "../table/causality.ts";
-import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
+import { type EntryRef, memoryOfName, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
 import {
   isTombstone,
   type NameEnd,
@@ -28,9 +29,7 @@ import {
   TOMBSTONE_SERIAL,
 } from "../table/name-ops.ts";
 import type { Notice } from "../types.ts";
-import { exceededLimit } from "./capacity.ts";
 import { shareRefusal, type Task, type TaskQueue, targetOf } from "./task.ts";
-import { UpdateTurns } from "./update-turns.ts";
 
 /** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
 type Adopt = (to: Pid, entry: NameEntry, done: (outcome: Outcome) => void, definition?: string) => () => void;
@@ -42,7 +41,6 @@ export class Owner {
   readonly #adopt: Adopt;
   readonly #localNameCount: () => number; // In all scopes.
   readonly #queues = new HashTable<string, TaskQueue>();
-  readonly #turns: UpdateTurns;
   /** Resolver id of each name that was registered with its own resolver. */
   readonly #resolvers = new HashTable<string, number>();
   /** The definition of each name that arrived by the `transfer` of a typed handle. */
@@ -63,7 +61,6 @@ export class Owner {
     this.#claimer = claimer;
     this.#adopt = adopt;
     this.#localNameCount = countLocalNames;
-    this.#turns = new UpdateTurns(context);
   }
 
   /** Number of names with running commands. */
@@ -93,16 +90,10 @@ export class Owner {
     return this.#definitions.get(name);
   }
 
-  execute(
-    command: Command,
-    resolver: number,
-    done: (outcome: Outcome) => void,
-    from = this.#context.node.self,
-  ): Task {
+  execute(command: Command, resolver: number, done: (outcome: Outcome) => void): Task {
     const sinceMs = this.#context.nowMs;
     const task: Task = {
       command,
-      from,
       resolver,
       done,
       sinceMs,
@@ -125,15 +116,6 @@ export class Owner {
       created.tasks.push(task);
       this.#queues.set(command.name, created);
       this.#drainQueue(command.name, created);
-    } else if (
-      command.kind === "update" &&
-      this.#turns.reservedFor(command.name) === from &&
-      this.#waitsForTurn(queue.tasks.oldest) &&
-      !this.#givenAway.has(command.name)
-    ) {
-      // The queue is waiting for this update.
-      this.#run(task);
-      this.#drainQueue(command.name, queue);
     } else if (queue.tasks.size >= MAX_QUEUED_PER_NAME) {
       this.#forgetResolver(resolver);
       done({ kind: "limit", limit: "queuedPerName", allowed: MAX_QUEUED_PER_NAME });
@@ -224,11 +206,10 @@ export class Owner {
     if (this.#givenAway.size > 0) this.#resumeQueue(name);
   }
 
-  /** Drops the tombstones that have nothing left to supersede, and resumes queues, because time passed or nodes went down. */
+  /** Drops the tombstones that have nothing left to supersede, and resumes queues, because logs advanced or nodes went down. */
   sweep(): void {
     for (const name of this.#tombstones) this.#sweep(name);
     for (const name of this.#givenAway.keys()) this.#resumeQueue(name);
-    for (const name of this.#turns.expire()) this.#drainQueue(name);
   }
 
   /** Commits a verdict that keeps this registration. It now supersedes the losers and everything they superseded. */
@@ -329,12 +310,9 @@ export class Owner {
 
   #update(task: Task, command: Extract<Command, { kind: "update" }>): void {
     const entry = this.entry(command.name);
-    const isStale = entry !== undefined && (entry.id !== command.id || entry.sequence !== command.sequence);
-    if (isStale) this.#turns.recordConflict(command.name, task.from);
-    else this.#turns.recordEnd(command.name, task.from);
     if (entry === undefined) {
       this.#finish(task, { kind: "noSuchName" });
-    } else if (isStale) {
+    } else if (entry.id !== command.id || entry.sequence !== command.sequence) {
       this.#finish(task, {
         kind: "conflict",
         position: this.#context.log.positionOf(this.#context.node.self),
@@ -376,7 +354,8 @@ export class Owner {
     if (awaited === undefined) return;
     if (log.follows(awaited.node) && log.positionOf(awaited.node) < awaited.position) return;
     this.#givenAway.delete(name);
-    this.#drainQueue(name);
+    const queue = this.#queues.get(name);
+    if (queue !== undefined) this.#drainQueue(name, queue);
   }
 
   #claim(task: Task, name: string, pid: Pid, takeover: boolean, expect: EntryRef | undefined): void {
@@ -517,20 +496,10 @@ export class Owner {
     if (!queue.draining) this.#drainQueue(name, queue);
   }
 
-  /** True for an update during another node's turn. */
-  #waitsForTurn(task: Task | undefined): boolean {
-    return (
-      task?.command.kind === "update" &&
-      (this.#turns.reservedFor(task.command.name) ?? task.from) !== task.from
-    );
-  }
-
-  #drainQueue(name: string, queue = this.#queues.get(name)): void {
-    if (queue === undefined) return;
+  #drainQueue(name: string, queue: TaskQueue): void {
     queue.draining = true;
     for (let task = queue.tasks.oldest; task?.started === false; task = queue.tasks.oldest) {
       if (this.#givenAway.size > 0 && this.#givenAway.has(name)) break;
-      if (this.#waitsForTurn(task)) break;
       task.started = true;
       this.#run(task);
     }
@@ -555,4 +524,27 @@ export class Owner {
   #forgetResolver(resolver: number): void {
     if (resolver !== 0) this.#context.emit({ kind: "forgetResolver", resolver });
   }
+}
+
+/**
+ * Returns the limit that this node would exceed by writing the name, if any. Replacing an entry with one that is no larger is
+ * always allowed.
+ *
+ * @param namesHere number of entries that this node has in all its scopes
+ */
+function exceededLimit(
+  { limits, log, node, table }: NameContext,
+  namesHere: number,
+  name: string,
+  meta: Value,
+): Outcome | undefined {
+  if (namesHere >= limits.namesPerNode && table.entryOf(node.self, name) === undefined)
+    return { kind: "limit", limit: "namesPerNode", allowed: limits.namesPerNode };
+  const { budget } = table;
+  const bytes = memoryOfName(name, meta);
+  if (budget.hasRoom(bytes) || log.scope === SHARD_SCOPE) return undefined;
+  const replaced = table.holder(name);
+  const growth = bytes - (replaced === undefined ? 0 : memoryOfName(name, replaced.meta));
+  if (growth <= 0 || budget.hasRoom(growth)) return undefined;
+  return { kind: "limit", limit: budget.limit, allowed: budget.bytes };
 }

@@ -232,13 +232,12 @@ export class RemoteCommands {
     }
     serving.bytes = bytes;
     this.#budget.take(bytes);
-    const done = (outcome: Outcome) => {
+    const task = this.#owner.execute(command, 0, (outcome) => {
       serving.task = undefined;
       // Only registrations can be undone. A transfer is final, since the name cannot be returned to its previous holder.
       if (outcome.kind === "registered" && command.kind === "register") serving.registered = outcome.id;
       this.#finish(from, request, serving, outcome);
-    };
-    const task = this.#owner.execute(command, 0, done, from);
+    });
     if (serving.outcome === undefined) serving.task = task;
   }
 

@@ -1,13 +1,11 @@
 import type { Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
-import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import type { OpenClaim } from "../arbiter/claimer.ts";
 import type { Command, Outcome } from "../messages.ts";
 
 /** A running or queued name command. Commands for the same name run one at a time. */
 export interface Task extends Linked<Task> {
   readonly command: Command;
-  /** The caller's node. */
-  readonly from: NodeId;
   readonly resolver: number;
   readonly done: (outcome: Outcome) => void;
   /** When the command arrived at this node. */

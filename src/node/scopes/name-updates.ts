@@ -1,13 +1,13 @@
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
-import { NodeDownError, NoSuchNameError } from "../../kernel/errors/errors.ts";
+import { NodeDownError, NoSuchNameError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { countdown } from "../../kernel/time/clock.ts";
 import { syncResult } from "../../kernel/user-code.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import type { NameReader } from "../../machine/types.ts";
 import type { Registration } from "../../resolve/types.ts";
 import { expectRegistration, memoryOfRequest } from "../../runtime/machine-requests.ts";
-import { stepOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { formatOperation, stepOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { NodeCore } from "../core.ts";
 import { missingNameHint } from "../messaging/addressing.ts";
 import { encodeMeta } from "./table-capacity.ts";
@@ -18,6 +18,9 @@ const MAX_UPDATES_PER_WRITE = 1_000;
 /** After this many conflicts an update writes alone, so that a busy writer on another node cannot make the whole queue repeat. */
 const MAX_OVERLAPPING_WRITES = 3;
 
+/** A timeout after this many conflicts is blamed on the other writers. */
+const MANY_CONFLICTS = 8;
+
 type Change = (meta: unknown) => unknown;
 
 interface QueuedUpdate extends Linked<QueuedUpdate> {
@@ -25,7 +28,7 @@ interface QueuedUpdate extends Linked<QueuedUpdate> {
   readonly change: Change;
   readonly wait: WaitOptions;
   readonly leftMs: () => number;
-  /** True during a write that changes nothing, or that took effect at once on this node. The next update need not wait for it. */
+  /** True during a write that changes nothing. Such a write keeps the revision, so the next update need not wait for it. */
   isOverlappable?: boolean;
   /** Resolves when the update may write, or with its result if it was part of a shared write. */
   turn?: Wait<Registration | undefined>;
@@ -49,7 +52,7 @@ export class NameUpdates {
   }
 
   async run(name: string, change: Change, wait: WaitOptions): Promise<Registration> {
-    const { clock, failures, requests, waits } = this.#core;
+    const { clock, failures, requests, self, waits } = this.#core;
     const leftMs = countdown(clock, wait.timeoutMs);
     const left = () => stepOf(wait, Math.max(1, leftMs()));
     // Without `runWaiting`, so that an error from `change` keeps its own stack.
@@ -63,12 +66,10 @@ export class NameUpdates {
         // A queued update was admitted before, and must not be refused because of those behind it.
         const refusal = queued === undefined ? requests.rejectIfFull(wait) : undefined;
         if (refusal !== undefined) return refusal;
-        const key = `${current.node} ${name}`;
-        if (queued?.key !== key) {
-          if (queued !== undefined) this.#remove(queued);
-          queued = this.#enqueue(key, change, wait, leftMs);
-        }
-        if (!mayWrite(queued)) {
+        // A write on this node normally takes effect at once, so it queues only after a conflict.
+        if (current.node !== self || writes > 0)
+          queued ??= this.#enqueue(`${current.node} ${name}`, change, wait, leftMs);
+        if (queued !== undefined && !mayWrite(queued)) {
           try {
             queued.turn = new Wait<Registration | undefined>(waits, left()).chargeBytes(
               memoryOfRequest(name),
@@ -82,16 +83,16 @@ export class NameUpdates {
         }
         const meta = this.#apply(change, current.meta);
         writes += 1;
+        if (queued !== undefined && writes <= MAX_OVERLAPPING_WRITES)
+          this.#overlapIfUnchanged(name, queued, meta);
         try {
-          const writing = this.#write(current, meta, left());
-          if (writes <= MAX_OVERLAPPING_WRITES) this.#overlapIfVisible(name, queued, meta);
-          const answer = await writing;
+          const answer = await this.#write(current, meta, left());
           if (answer.kind !== "conflict") return expectRegistration(answer);
         } catch (error) {
           failQueueIfDown(queued, error);
-          throw failures.explain(error, site, wait);
+          throw failures.explain(withConflictHint(error, writes - 1, wait), site, wait);
         } finally {
-          queued.isOverlappable = false;
+          if (queued !== undefined) queued.isOverlappable = false;
         }
       }
     } finally {
@@ -104,7 +105,7 @@ export class NameUpdates {
     return encodeMeta(this.#core, syncResult("change", change(meta)));
   }
 
-  #overlapIfVisible(name: string, update: QueuedUpdate, meta: Value): void {
+  #overlapIfUnchanged(name: string, update: QueuedUpdate, meta: Value): void {
     update.isOverlappable = this.#reader.visible(name)[0]?.meta.equals(meta) === true;
     if (update.isOverlappable) update.newer?.turn?.resolve(undefined);
   }
@@ -130,10 +131,6 @@ export class NameUpdates {
       if (current === undefined) break;
       await this.#writeShared(current, update);
     }
-    this.#remove(update);
-  }
-
-  #remove(update: QueuedUpdate): void {
     const { key, list } = update;
     list?.remove(update);
     if (list?.oldest === undefined) this.#queues.delete(key);
@@ -185,11 +182,17 @@ function mayWrite({ list, older }: QueuedUpdate): boolean {
   return older === undefined || (older.isOverlappable === true && list?.oldest?.isOverlappable === true);
 }
 
+function withConflictHint(error: unknown, conflicts: number, wait: WaitOptions): unknown {
+  if (!(error instanceof TimeoutError) || conflicts < MANY_CONFLICTS) return error;
+  const hint = ` It conflicted ${conflicts} times with other updates. Send the change to the holder, and let it call update().`;
+  return new TimeoutError(formatOperation(wait), wait.timeoutMs, error.lagging, hint);
+}
+
 function isLate(update: QueuedUpdate | undefined): boolean {
   return update?.turn?.settled === false && update.leftMs() < update.wait.timeoutMs / 2;
 }
 
 /** The queued updates would otherwise report only that the name has no holder. */
-function failQueueIfDown(first: QueuedUpdate, error: unknown): void {
-  if (error instanceof NodeDownError) for (const { turn } of first.list ?? []) turn?.reject(error);
+function failQueueIfDown(first: QueuedUpdate | undefined, error: unknown): void {
+  if (error instanceof NodeDownError) for (const { turn } of first?.list ?? []) turn?.reject(error);
 }

@@ -13,10 +13,13 @@ const MAX_YIELD_MS = 2_000;
 const PAUSE_SPREAD = 4;
 /** Added to the measured round trip, for the peer's own work and the resolution of timers. */
 const ROUND_TRIP_MARGIN_MS = 2;
+/** A first claim pauses only in a loop with this many grants, because later commands could overtake a call that is not awaited. */
+const LOOP_GRANTS = 3;
 /** Beyond this, the oldest turn without waiters is forgotten, and the name's next waiter begins a new one. */
 const MAX_SAVED_TURNS = 1_024;
 
 export interface Turn {
+  grants: number;
   /** When a waiter first got the name, or first got it again after yielding. */
   sinceMs?: number;
   yieldingSinceMs?: number | undefined;
@@ -44,15 +47,18 @@ export class RegistrationTurns {
   /** Returns the turn for a new queue. The last queue's turn continues unless other nodes have had time to take the name. */
   open(name: string, holder: Pid | undefined): Turn {
     const saved = this.#take(name);
-    if (saved === undefined) return {};
+    if (saved === undefined) return { grants: 0 };
     const freeMs = monotonicNow(this.#core.clock) - saved.releasedAtMs;
-    return holder === saved.holder || (holder === undefined && freeMs <= this.#roundTripMs) ? saved.turn : {};
+    return holder === saved.holder || (holder === undefined && freeMs <= this.#roundTripMs)
+      ? saved.turn
+      : { grants: 0 };
   }
 
   recordGrant(turn: Turn): void {
     if (turn.yieldingSinceMs !== undefined || turn.sinceMs === undefined)
       turn.sinceMs = monotonicNow(this.#core.clock);
     turn.yieldingSinceMs = undefined;
+    turn.grants += 1;
   }
 
   save(name: string, turn: Turn, holder: Pid): void {
@@ -69,8 +75,8 @@ export class RegistrationTurns {
   }
 
   /** Returns how long to leave a free name to other nodes. */
-  pauseMs(turn: Turn): number {
-    if (turn.sinceMs === undefined) return 0;
+  pauseMs(turn: Turn, isRetry: boolean): number {
+    if (turn.sinceMs === undefined || (!isRetry && turn.grants < LOOP_GRANTS)) return 0;
     const { clock, machine, self } = this.#core;
     const nowMs = monotonicNow(clock);
     const turnMs = Math.min(MAX_TURN_MS, Math.max(MIN_TURN_MS, TURN_ROUND_TRIPS * this.#roundTripMs));

@@ -76,7 +76,7 @@ export class WaitingRegistrations {
         for (let seen = -1; seen !== queue.releases; ) {
           seen = queue.releases;
           const isNext = waiter.older === undefined && this.#reader.whereis(name) === undefined;
-          const pauseMs = isNext ? this.turns.pauseMs(queue.turn) : 0;
+          const pauseMs = isNext ? this.turns.pauseMs(queue.turn, isRetry) : 0;
           if (pauseMs > 0 && 2 * pauseMs < left().timeoutMs)
             await this.#sleep(queue, waiter, meta, left(), pauseMs);
         }

@@ -73,18 +73,24 @@ describe("many waiters for one name", () => {
     }),
   );
 
-  test("a caller does not pause for a name that has been free for a while", () =>
+  test.each([
+    ["has been free for a while", 5, 100],
+    ["it takes back only twice", 3, 0],
+  ])("a caller does not pause for a name that %s", (_, turns, freeMs) =>
     withHeldName(async (sim, a, b) => {
       await a.names.unregister("n");
-      for (let turn = 0; turn < 3; turn += 1) {
-        await sim.sleep(2_000);
+      await a.settled();
+      for (let turn = 0; turn < turns; turn += 1) {
         const process = b.spawn();
         const registered = b.names.register("n", process, WAIT);
         expect(b.stats().awaitingNames).toBe(0);
         await registered;
+        await sim.sleep(2_000);
         process.exit();
+        if (freeMs > 0) await sim.sleep(freeMs);
       }
-    }));
+    }),
+  );
 
   test("waiters add no traffic while the name stays held", () =>
     withHeldName(async (sim, _, b) => {
@@ -176,42 +182,19 @@ describe("many updates of one name", () => {
       expect(a.names.whereis("n")?.meta).toBe(400);
     }));
 
-  /** Calls `update` on the holder's node every millisecond, until `others` settles. Returns the results of those calls. */
-  async function updateRapidly(sim: Simulation, holder: ClusterNode, others: Promise<unknown>) {
-    const results: Promise<number>[] = [];
-    const hasEnded = codeOf(others);
-    do {
-      const update = holder.names.update("n", increment, { timeoutMs: 1_500 });
-      results.push(update.then(({ meta }) => meta as number));
-    } while ((await Promise.race([hasEnded, sim.sleep(1)])) === undefined);
-    return await Promise.all(results);
-  }
-
-  test("a holder that updates all the time lets other nodes write, and its own updates stay in order", () =>
-    withHeldName(async (sim, a, b, c) => {
-      const others = Promise.all(
-        times(20, (index) => (index % 2 === 0 ? b : c).names.update("n", increment, { timeoutMs: 3_000 })),
-      );
-      const own = await updateRapidly(sim, a, others);
-      expect(new Set((await others).map(({ revision }) => revision)).size).toBe(20);
-      expect(own).toEqual([...own].sort((left, right) => left - right));
-      expect(a.names.whereis("n")?.meta).toBe(own.length + 20);
-    }));
-
-  test("a node that freezes during its turn does not make the holder's updates time out", () =>
+  test("a holder's constant updates apply at once, and another node's timeout says why it lost", () =>
     withHeldName(async (sim, a, b) => {
-      void codeOf(b.names.update("n", increment, PATIENT));
-      let delayed: Promise<string> | undefined;
-      for (let tries = 0; tries < 1_000 && delayed === undefined; tries += 1) {
-        await sim.sleep(1);
-        const before = a.names.whereis("n")?.meta;
-        const update = codeOf(a.names.update("n", increment, { timeoutMs: 500 }));
-        if (a.names.whereis("n")?.meta === before) delayed = update;
-      }
-      sim.pause(b);
-      expect(await Promise.race([delayed, sim.sleep(100)])).toBeUndefined();
-      expect(await delayed).toBe("OK");
-      sim.resume(b);
+      const remote = b.names.update("n", increment, { timeoutMs: 500 }).catch((error: Error) => error);
+      let count = 0;
+      do {
+        void a.names.update("n", increment);
+        count += 1;
+        expect(a.names.whereis("n")?.meta).toBe(count);
+      } while ((await Promise.race([remote, sim.sleep(1)])) === undefined);
+      expect(await remote).toMatchObject({
+        code: "TIMEOUT",
+        message: expect.stringMatching(/^update\("n"\) timed out after 500 ms. It conflicted \d+ times/),
+      });
     }));
 
   test("updates that change nothing do not take a round trip each", () =>

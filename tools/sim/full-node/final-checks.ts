@@ -1,4 +1,5 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
+import type { ScopeNames } from "../../../src/node/scopes/scope-names.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import { findFirstMapDifference } from "../checking/map-difference.ts";
 import { listUnfinishedWork } from "../checking/unfinished-work.ts";
@@ -109,14 +110,17 @@ function checkMembership(record: SimulationRecorder, { node }: TestApp, all: rea
   if (seen !== ids) record.reportViolation("all nodes find each other", `${node.id} sees ${seen}, of ${ids}`);
 }
 
-function checkNodeHasNoPendingWork(record: SimulationRecorder, { node }: TestApp): void {
+function checkNodeHasNoPendingWork(record: SimulationRecorder, { node, secondNamespace }: TestApp): void {
   const stats = node.stats();
+  const nameWatchersOf = (scope: Scope | undefined) =>
+    scope === undefined ? 0 : (scope.names as ScopeNames).streams.internalWatchers;
   const pendingCounts = {
     bugs: stats.bugs,
     pendingCalls: stats.pendingCalls,
     pendingRequests: stats.pendingRequests,
     mailboxes: stats.mailboxes,
     awaitingNames: stats.awaitingNames,
+    nameWatchers: nameWatchersOf(node) + nameWatchersOf(secondNamespace),
     malformed: stats.messages.malformed + stats.frames.dropped.malformed,
   };
   const left = Object.entries(pendingCounts).flatMap(([key, count]) =>

@@ -161,7 +161,7 @@ export const requestMessages = {
       scope: text,
       request: nat,
       command: oneOf({
-        /** With `keepsMeta`, a process that already holds the name keeps its metadata. Nodes before 0.5.0 ignore it. */
+        /** With `keepsMeta`, a process that was given the name keeps its metadata. Nodes before 0.5.0 ignore it. */
         register: [0, { name: text, pid, meta: value, takeover: flag, keepsMeta: trailingFlag }],
         update: [1, { name: text, id: nat, sequence: nat, meta: value }],
         /** `definition` identifies the typed name whose resolver the new holder gets. Nodes before 0.5.0 ignore it. */

@@ -45,6 +45,8 @@ export class Owner {
   readonly #resolvers = new HashTable<string, number>();
   /** The definition of each name that arrived by the `transfer` of a typed handle. */
   readonly #definitions = new HashTable<string, string>();
+  /** Names that their holder got by `transfer` or `reregister`. A waiting `register` leaves their metadata alone. */
+  readonly #received = new HashTable<string, true>();
   /**
    * Transferred names whose new entry has not arrived yet, with its place in its node's log. Their queues wait for it:
    *
@@ -176,6 +178,7 @@ export class Owner {
     const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
     const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
     this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);
+    if (takes) this.#received.set(copyString(command.name), true);
     if ("definition" in command && command.definition !== undefined)
       this.#definitions.set(command.name, command.definition);
     this.#finish(task, { kind: "registered", id, position: id }, true);
@@ -294,7 +297,7 @@ export class Owner {
     if (!this.#context.node.isAlive(command.pid)) {
       this.#finish(task, { kind: "noSuchProcess" });
     } else if (entry !== undefined && entry.serial === serialOfPid(command.pid)) {
-      const meta = command.keepsMeta ? entry.meta : command.meta;
+      const meta = command.keepsMeta && this.#received.get(command.name) ? entry.meta : command.meta;
       if (this.#refuseIfFull(task, meta)) return;
       if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);
       this.#repeatCounts.set(command.name, (this.#repeatCounts.get(command.name) ?? 0) + 1);
@@ -509,6 +512,7 @@ export class Owner {
 
   #setResolver(name: string, resolver: number): void {
     if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);
+    if (resolver === 0 && this.#received.size > 0) this.#received.delete(name);
     if (this.#definitions.size > 0) this.#definitions.delete(name);
     const former = this.#resolvers.get(name) ?? 0;
     if (former === resolver) return;

@@ -165,3 +165,21 @@ describe("a name that moves is never free, and transfer keeps its metadata (guar
       AROUND_THE_MOVE_MS.map((ms) => ms - 5_010),
     ));
 });
+
+test.each(["register", "reregister"] as const)(
+  "two waiting calls for one process each set their metadata, after a holder that used %s",
+  (method) =>
+    simulate({
+      seeds: 1,
+      async workload(sim) {
+        const node = sim.nodes[0] as ClusterNode;
+        const [holder, waiter] = [node.spawn(), node.spawn()];
+        await node.names[method]("lock", holder);
+        const calls = [1, 2].map((meta) => node.names.register("lock", waiter, { wait: true, meta }));
+        await sim.sleep(100);
+        await node.names.unregister("lock");
+        expect(await Promise.all(calls)).toMatchObject([{ meta: 1 }, { meta: 2 }]);
+        expect(node.names.whereis("lock")?.meta).toBe(2);
+      },
+    }),
+);

@@ -112,7 +112,7 @@ function checkMembership(record: SimulationRecorder, { node }: TestApp, all: rea
 
 function checkNodeHasNoPendingWork(record: SimulationRecorder, { node, secondNamespace }: TestApp): void {
   const stats = node.stats();
-  const nameWatchersOf = (scope: Scope | undefined) =>
+  const nameWatchersOf = (scope: Pick<Scope, "names"> | undefined) =>
     scope === undefined ? 0 : (scope.names as ScopeNames).streams.internalWatchers;
   const pendingCounts = {
     bugs: stats.bugs,

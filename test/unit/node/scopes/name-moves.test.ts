@@ -168,8 +168,8 @@ describe("a name that moves is never free, and transfer keeps its metadata (guar
 
 test.each(["register", "reregister"] as const)(
   "two waiting calls for one process each set their metadata, after a holder that used %s",
-  (method) =>
-    simulate({
+  async (method) => {
+    await simulate({
       seeds: 1,
       async workload(sim) {
         const node = sim.nodes[0] as ClusterNode;
@@ -181,5 +181,6 @@ test.each(["register", "reregister"] as const)(
         expect(await Promise.all(calls)).toMatchObject([{ meta: 1 }, { meta: 2 }]);
         expect(node.names.whereis("lock")?.meta).toBe(2);
       },
-    }),
+    });
+  },
 );

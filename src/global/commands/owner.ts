@@ -178,7 +178,8 @@ export class Owner {
     const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);
     const id = this.#writeRegistration(command.name, pid, meta, end.claim, replaced, former);
     this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);
-    if (takes) this.#received.set(copyString(command.name), true);
+    // The entry's copy of the name costs no further memory.
+    if (takes) this.#received.set(this.entry(command.name)?.name ?? command.name, true);
     if ("definition" in command && command.definition !== undefined)
       this.#definitions.set(command.name, command.definition);
     this.#finish(task, { kind: "registered", id, position: id }, true);

@@ -12,6 +12,10 @@ export const RELEASE = "dcd1c72";
  * no reason, fails the run.
  */
 export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "test/real/docs/api-doc.test.ts": {
+    "the API reference lists the default of every setting":
+      "The release's page lacks the new limit singletonKeys.",
+  },
   "test/unit/addons/channels/channel/handler-streams.test.ts": {
     "a change of the user's role does not restart a channel for a finished handler that took its signal":
       "It asserts that a demoted user keeps a feed, which was a wrong result.",

@@ -338,9 +338,21 @@ export class Inbox {
     } else {
       const { cause, circle, isBehindAsync, isNotBegun, limit, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;
-      call.reject(
-        callError(call.callee, { cause, error, limit, allowed: mailbox, circle, isBehindAsync, isNotBegun }),
-      );
+      // The timeout has aborted the handler, and a busy event loop can read that failure before it runs the call's timer.
+      if (error instanceof Error && error.name === "AbortError" && calls.nowMs() >= call.dueAtMs)
+        call.expire();
+      else
+        call.reject(
+          callError(call.callee, {
+            cause,
+            error,
+            limit,
+            allowed: mailbox,
+            circle,
+            isBehindAsync,
+            isNotBegun,
+          }),
+        );
     }
   }
 

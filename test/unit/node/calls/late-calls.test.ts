@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { describe, expect, test } from "vitest";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { HashTable } from "../../../../src/kernel/collections/hash-table.ts";
@@ -175,7 +176,7 @@ describe("a delayed call whose caller is still waiting", () => {
     });
   }
 
-  test("an expired call is not resent behind later messages when the caller's timer is late", async () => {
+  async function startWithLateTimer() {
     const shells = new Shells("late timer");
     let heldTimers: (() => void)[] | undefined;
     const clock: Clock = {
@@ -186,6 +187,26 @@ describe("a delayed call whose caller is still waiting", () => {
     };
     const a = await shells.start("a", {}, clock);
     const b = await shells.start("b");
+    const holdTimers = () => {
+      heldTimers = [];
+      return heldTimers;
+    };
+    return { a, b, holdTimers, shells };
+  }
+
+  test("a call fails as a timeout, not with its aborted handler's error, when the caller's timer is late", async () => {
+    const { a, b, holdTimers, shells } = await startWithLateTimer();
+    const callee = b.spawn((_, { callSignal }) => once(callSignal, "abort"));
+    const result = a.call(callee, 1, { timeoutMs: 400 }).catch((error) => error.code);
+    await shells.run(390);
+    const heldTimers = holdTimers();
+    await shells.run(200);
+    for (const run of heldTimers) run();
+    expect(await result).toBe("TIMEOUT");
+  });
+
+  test("an expired call is not resent behind later messages when the caller's timer is late", async () => {
+    const { a, b, holdTimers, shells } = await startWithLateTimer();
     const received: unknown[] = [];
     const callee = b.spawn((message) => received.push(message));
     await shells.run(3_000);
@@ -193,7 +214,7 @@ describe("a delayed call whose caller is still waiting", () => {
     const result = a.call(callee, "first", { timeoutMs: 400 }).catch((error) => error.code);
     a.send(callee, "second");
     await shells.run(390);
-    heldTimers = [];
+    const heldTimers = holdTimers();
     await shells.run(100);
     shells.network.resume("b");
     await shells.run(100);

@@ -163,6 +163,7 @@ export interface NameReader {
   /** Returns the live registrations of a name. There are several while a clash is being resolved. */
   visible(name: string): readonly { readonly owner: NodeId; readonly serial: number; readonly meta: Value }[];
   list(prefix?: string): readonly Registration[];
+  listInSteps(prefix: string): Generator<void, readonly Registration[]>;
   count(node?: NodeId, prefix?: string): number;
   namesOf(pid: Pid): readonly string[];
 }

@@ -31,6 +31,8 @@ import {
   TOMBSTONE_SERIAL,
 } from "./name-ops.ts";
 
+const NAMES_PER_STEP = 10_000;
+
 /** Callbacks that the table calls synchronously while it applies an operation. */
 export interface NameTablePort {
   /** The name has a different holder, or the holder's entry was rewritten. */
@@ -181,13 +183,29 @@ export class NameTable {
   }
 
   list(prefix = ""): Registration[] {
-    const registrations: Registration[] = [];
+    return this.#holders(prefix).map((holder) => toRegistration(holder));
+  }
+
+  /** Like `list`, but builds a long list in steps. The table may change between them: the result is that of the last step. */
+  *listInSteps(prefix: string): Generator<void, Registration[]> {
+    const holders = this.#holders(prefix);
+    if (holders.length <= NAMES_PER_STEP) return holders.map((holder) => toRegistration(holder));
+    const built = new Map<NameEntry, Registration>();
+    for (const holder of holders) {
+      if (built.size % NAMES_PER_STEP === 0) yield;
+      built.set(holder, toRegistration(holder));
+    }
+    yield;
+    return this.#holders(prefix).map((holder) => built.get(holder) ?? toRegistration(holder));
+  }
+
+  #holders(prefix: string): NameEntry[] {
+    const holders: NameEntry[] = [];
     for (const present of this.#candidates(prefix)) {
       const holder = this.#holderAmong(present);
-      if (holder !== undefined && (prefix === "" || holder.name.startsWith(prefix)))
-        registrations.push(toRegistration(holder));
+      if (holder !== undefined && (prefix === "" || holder.name.startsWith(prefix))) holders.push(holder);
     }
-    return registrations;
+    return holders;
   }
 
   count(node?: NodeId, prefix = ""): number {

@@ -51,6 +51,9 @@ export class ScopeNames implements Names {
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
       snapshot: (kind, name, prefix) => ({ kind, registrations: this.#registrations(name, prefix) }),
+      *resyncInSteps(prefix) {
+        return { kind: "resync", registrations: yield* reader.listInSteps(prefix) };
+      },
       onInterest,
     });
     this.#waiting = new WaitingRegistrations(core, reader, this.streams);

@@ -16,6 +16,8 @@ const LONG_QUEUE = 1_000;
 interface StreamSource<T> {
   /** Returns the current state as one event. */
   snapshot(kind: "state" | "resync"): T;
+  /** Builds the `resync` event without a long stall, if the table can. The event has the state at the last step. */
+  resyncInSteps?(): Iterator<void, T> | undefined;
   /** Called once, when the watch ends. */
   onEnd(watch: EventStream<T>): void;
 }
@@ -160,9 +162,10 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
       if (failure !== undefined) throw failure;
       return { value: undefined, done: true };
     }
-    if (this.#needsResync) {
-      this.#needsResync = false;
-      return { value: this.#source.snapshot("resync"), done: false };
+    // With a waiting reader, the `resync` has begun already.
+    if (this.#needsResync && this.#readers.length === 0) {
+      const value = this.#continueResync(this.#source.resyncInSteps?.());
+      if (value !== undefined) return { value, done: false };
     }
     return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));
   }
@@ -179,6 +182,20 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.return();
+  }
+
+  /** Returns the `resync` event if this step completes it. Otherwise a later step passes it to the waiting reader. */
+  #continueResync(steps: Iterator<void, T> | undefined): T | undefined {
+    const step = steps?.next();
+    if (step === undefined || step.done === true) {
+      this.#needsResync = false;
+      return step?.value ?? this.#source.snapshot("resync");
+    }
+    this.#budget.afterFullTurn(() => {
+      const event = this.#ended ? undefined : this.#continueResync(steps);
+      if (event !== undefined) this.push(event);
+    });
+    return undefined;
   }
 
   #endResyncDelay(): void {

@@ -39,6 +39,8 @@ interface EventStreamsOptions<T> {
   readonly watchQueue: number;
   /** Returns the current state of one key, or else of all keys with the prefix, as one event. */
   snapshot(kind: "state" | "resync", key: string | undefined, prefix: string): T;
+  /** Replaces `snapshot` for the `resync` of a prefix. The event loop runs between the steps. */
+  resyncInSteps?(prefix: string): Iterator<void, T>;
   /** Called when the first watcher is added or the last one is removed. */
   onInterest(watched: boolean): void;
 }
@@ -71,6 +73,11 @@ export class EventStreams<T> {
       snapshot: (kind: "state" | "resync") => {
         if (kind === "resync") quota.resyncs += 1;
         return this.#options.snapshot(kind, key, prefix);
+      },
+      resyncInSteps: () => {
+        const steps = key === undefined ? this.#options.resyncInSteps?.(prefix) : undefined;
+        if (steps !== undefined) quota.resyncs += 1;
+        return steps;
       },
       onEnd: (watch: EventStream<T>) => this.#close(watch, key),
     };

@@ -1,5 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { WatchBudget } from "../../../../src/runtime/watches/watch-budget.ts";
+import { simulate } from "../../../../src/testing.ts";
 import { onThreeNodes } from "../three-nodes.ts";
 
 test("a large purge queues only the events that watchers will read", () =>
@@ -19,4 +20,32 @@ test("a large purge queues only the events that watchers will read", () =>
     for (const watch of narrow) expect((await watch.next()).value).toMatchObject({ kind: "unregistered" });
     expect(hold.mock.calls.length).toBe(2);
     hold.mockRestore();
+  }));
+
+test("the resync of a large table lets the event loop run, and includes what changes meanwhile", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    async workload({ nodes: [node = expect.fail()] }) {
+      const { names } = node;
+      const [watch, closed] = [names.watch(), names.watch()];
+      const holder = node.spawn();
+      await Promise.all(Array.from({ length: 10_010 }, (_, index) => names.register(`n${index}`, holder)));
+      const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
+      for (let turn = 0; turn < 4; turn += 1) await nextTurn();
+
+      const [resync, next, ended] = [watch.next(), watch.next(), closed.next()];
+      await closed.return();
+      expect((await ended).done).toBe(true);
+      let turns = 0;
+      for (; (await Promise.race([resync, nextTurn()])) === undefined; turns += 1) {
+        void names.update("n0", () => turns);
+        void names.unregister(`n${turns + 1}`);
+        void names.register(`added${turns}`, holder);
+      }
+      expect(turns).toBeGreaterThan(2);
+      expect((await resync).value).toEqual({ kind: "resync", registrations: [...names.list()] });
+      await names.update("n0", () => "later");
+      expect((await next).value).toMatchObject({ kind: "updated", registration: { meta: "later" } });
+    },
   }));

@@ -3,7 +3,6 @@ import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { ExitReason } from "../../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
-import { SHARD_SCOPE } from "../../kernel/internal-symbols.ts";
 import { copyString } from "../../kernel/validation/text.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { Claimer, ClaimResult } from "../arbiter/claimer.ts";
@@ -17,7 +16,7 @@ import {
   mergeSuperseded,
   splitSuperseded,
 } from "../table/causality.ts";
-import { type EntryRef, memoryOfName, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
+import { type EntryRef, type NameEntry, pidOf, toSuccessor } from "../table/name-entry.ts";
 import {
   isTombstone,
   type NameEnd,
@@ -29,6 +28,7 @@ import {
   TOMBSTONE_SERIAL,
 } from "../table/name-ops.ts";
 import type { Notice } from "../types.ts";
+import { exceededLimit } from "./capacity.ts";
 import { shareRefusal, type Task, type TaskQueue, targetOf } from "./task.ts";
 
 /** Asks another node to take the name over for one of its processes. Returns a function that cancels the request. */
@@ -529,27 +529,4 @@ export class Owner {
   #forgetResolver(resolver: number): void {
     if (resolver !== 0) this.#context.emit({ kind: "forgetResolver", resolver });
   }
-}
-
-/**
- * Returns the limit that this node would exceed by writing the name, if any. Replacing an entry with one that is no larger is
- * always allowed.
- *
- * @param namesHere number of entries that this node has in all its scopes
- */
-function exceededLimit(
-  { limits, log, node, table }: NameContext,
-  namesHere: number,
-  name: string,
-  meta: Value,
-): Outcome | undefined {
-  if (namesHere >= limits.namesPerNode && table.entryOf(node.self, name) === undefined)
-    return { kind: "limit", limit: "namesPerNode", allowed: limits.namesPerNode };
-  const { budget } = table;
-  const bytes = memoryOfName(name, meta);
-  if (budget.hasRoom(bytes) || log.scope === SHARD_SCOPE) return undefined;
-  const replaced = table.holder(name);
-  const growth = bytes - (replaced === undefined ? 0 : memoryOfName(name, replaced.meta));
-  if (growth <= 0 || budget.hasRoom(growth)) return undefined;
-  return { kind: "limit", limit: budget.limit, allowed: budget.bytes };
 }

@@ -31,6 +31,7 @@ import {
   TOMBSTONE_SERIAL,
 } from "./name-ops.ts";
 
+/** How many registrations `listInSteps` builds at once. This bounds how long a step blocks the event loop. */
 const NAMES_PER_STEP = 10_000;
 
 /** Callbacks that the table calls synchronously while it applies an operation. */

@@ -13,7 +13,7 @@ const MAX_YIELD_MS = 2_000;
 const PAUSE_SPREAD = 4;
 /** Added to the measured round trip, for the peer's own work and the resolution of timers. */
 const ROUND_TRIP_MARGIN_MS = 2;
-/** A first claim pauses only in a loop with this many grants, because later commands could overtake a call that is not awaited. */
+/** A first claim pauses only in a loop with this many grants, so that a caller that only takes a name back is not delayed. */
 const LOOP_GRANTS = 3;
 /** Beyond this, the oldest turn without waiters is forgotten, and the name's next waiter begins a new one. */
 const MAX_SAVED_TURNS = 1_024;

@@ -88,6 +88,7 @@ export class ScopeNames implements Names {
       "a function that takes the current metadata and returns the new metadata",
     );
     const wait = toWaitOptions("update", checkOptions(options, "update"), limits.registerMs, name);
+    this.#waiting.endPause(name);
     return await this.#updates.run(name, change, wait);
   }
 
@@ -106,6 +107,7 @@ export class ScopeNames implements Names {
     const begin = (wait: WaitOptions) => {
       const to = toPid(target, "to");
       if (nodeOfPid(to) === self) this.#core.checkAcceptsWork();
+      this.#waiting.endPause(name);
       return (
         requests.rejectIfFull(wait) ??
         requests.submit(wait, (request) => ({ kind: "transfer", request, scope, name, to, definition }))
@@ -119,6 +121,7 @@ export class ScopeNames implements Names {
     const scope = this.#scope;
     const begin = (wait: WaitOptions) => {
       const pid = options?.pid === undefined ? undefined : toPid(options.pid);
+      this.#waiting.endPause(name);
       this.#waiting.turns.recordRelease(name);
       return (
         requests.rejectIfFull(wait) ??
@@ -205,6 +208,7 @@ export class ScopeNames implements Names {
     const { machineDriver, requests, resolvers } = this.#core;
     const pid = toPid(target);
     if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
+    this.#waiting.endPause(name);
     const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encoded ?? encodeMeta(this.#core, options?.meta);

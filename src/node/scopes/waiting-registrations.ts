@@ -23,6 +23,8 @@ interface Waiter extends Linked<Waiter> {
   readonly name: string;
   readonly pid: Pid;
   sleep?: NameFreeWait;
+  /** The first claim, if `endPause` has sent it. */
+  earlyClaim?: Promise<Registration> | undefined;
 }
 
 /**
@@ -38,6 +40,8 @@ export class WaitingRegistrations {
   readonly #streams: EventStreams<NameEvent>;
   /** By the waiting process's node and the name, so that a node that hangs delays only its own processes. */
   readonly #queues = new Map<string, RegistrationQueue>();
+  /** By name, a function that sends the first claim of a waiter that pauses before it. */
+  readonly #paused = new Map<string, () => void>();
 
   constructor(core: NodeCore, reader: NameReader, streams: EventStreams<NameEvent>) {
     this.#core = core;
@@ -73,24 +77,26 @@ export class WaitingRegistrations {
     try {
       for (let isRetry = false; ; isRetry = true) {
         // A release during the pause means that a peer has had the name, so pause again.
-        for (let seen = -1; seen !== queue.releases; ) {
+        for (let seen = -1; seen !== queue.releases && waiter.earlyClaim === undefined; ) {
           seen = queue.releases;
           const isNext = waiter.older === undefined && this.#reader.whereis(name) === undefined;
           const pauseMs = isNext ? this.turns.pauseMs(queue.turn, isRetry) : 0;
-          if (pauseMs > 0 && 2 * pauseMs < left().timeoutMs)
-            await this.#sleep(queue, waiter, meta, left(), pauseMs);
+          if (pauseMs === 0 || 2 * pauseMs >= left().timeoutMs) break;
+          const pause = this.#sleep(queue, waiter, meta, left(), pauseMs);
+          await (isRetry ? pause : this.#allowEarlyClaim(waiter, pause, async () => claim(left(), false)));
         }
         this.#core.checkOpen();
         const { releases } = queue;
         if (mustClaim || this.#mayGetName(waiter) || this.#core.processes.find(pid) === undefined) {
           try {
             // If a retry finds that the process holds the name, it was given the name, together with its metadata.
-            const registration = await claim(left(), isRetry);
+            const registration = await (waiter.earlyClaim ?? claim(left(), isRetry));
             this.turns.recordGrant(queue.turn);
             if (queue.waiters.size === 1) this.turns.save(registration.name, queue.turn, pid);
             return registration;
           } catch (error) {
             if (!(error instanceof NameTakenError)) throw error;
+            waiter.earlyClaim = undefined;
           }
         } else {
           this.#core.checkAcceptsWork(pid);
@@ -103,6 +109,22 @@ export class WaitingRegistrations {
       waits.budget.release(bytes);
       this.#remove(key, queue, waiter);
     }
+  }
+
+  /** Called before each command for the name, so that it cannot overtake an earlier `register` that has sent no claim yet. */
+  endPause(name: string): void {
+    if (this.#paused.size > 0) this.#paused.get(name)?.();
+  }
+
+  #allowEarlyClaim(waiter: Waiter, pause: Promise<void>, claim: () => Promise<Registration>): Promise<void> {
+    this.#paused.set(waiter.name, () => {
+      this.#paused.delete(waiter.name);
+      waiter.earlyClaim = claim();
+      // If the pause has already failed, the caller gets that error instead.
+      waiter.earlyClaim.catch(() => {});
+      waiter.sleep?.wake();
+    });
+    return pause.finally(() => this.#paused.delete(waiter.name));
   }
 
   #mayGetName({ name, older, pid }: Waiter): boolean {

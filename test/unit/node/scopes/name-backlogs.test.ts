@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { ClusterNode, RollcallError } from "../../../../src/index.ts";
+import type { ClusterNode, Pid, RollcallError } from "../../../../src/index.ts";
 import { type Simulation, simulate } from "../../../../src/testing.ts";
 
 const PATIENT = { timeoutMs: 600_000 };
@@ -89,6 +89,35 @@ describe("many waiters for one name", () => {
         process.exit();
         if (freeMs > 0) await sim.sleep(freeMs);
       }
+    }),
+  );
+
+  test.each<[string, (node: ClusterNode, pid: Pid) => Promise<unknown>]>([
+    ["register", (node) => node.names.register("n", node.spawn())],
+    ["waiting register", (node, pid) => node.names.register("n", pid, { ...WAIT, meta: 5 })],
+    ["reregister", (node, pid) => node.names.reregister("n", pid, { meta: 5 })],
+    ["unregister", (node, pid) => node.names.unregister("n", { pid })],
+    ["transfer", (node) => node.names.transfer("n", node.spawn())],
+    ["update", (node) => node.names.update("n", increment)],
+  ])("a later %s has the same result whether or not a register loop pauses", (_, command) =>
+    withHeldName(async (sim, _a, b) => {
+      async function resultAfter(turns: number) {
+        await b.names.unregister("n");
+        await sim.sleep(2_000);
+        const { pid } = b.spawn();
+        for (let turn = 0; turn < turns; turn += 1) {
+          await b.names.register("n", pid, WAIT);
+          await sim.sleep(2_000);
+          await b.names.unregister("n");
+        }
+        const first = b.names.register("n", pid, { wait: true, meta: 1 });
+        expect(b.stats().awaitingNames).toBe(turns === 0 ? 0 : 1);
+        const codes = await Promise.all([first, command(b, pid)].map(codeOf));
+        const found = b.names.whereis("n");
+        return { codes, meta: found?.meta, isHolder: found?.pid === pid };
+      }
+      const withoutPause = await resultAfter(0);
+      expect(await resultAfter(3)).toEqual(withoutPause);
     }),
   );
 

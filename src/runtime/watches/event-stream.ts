@@ -129,6 +129,9 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   /** Ends the stream. @param error set for an abnormal end. The reader gets it after the queued events */
   end(error?: RollcallError): void {
     if (this.#ended) return;
+    // A reader waits for a `resync` whose remaining steps will not run.
+    if (this.#needsResync)
+      this.#readers.shift()?.resolve({ value: this.#source.snapshot("resync"), done: false });
     this.#ended = true;
     this.#error = error;
     this.#endResyncDelay();
@@ -171,8 +174,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   }
 
   async return(): Promise<IteratorResult<T, undefined>> {
-    this.#clear();
-    this.end();
+    this.#stop();
     return { value: undefined, done: true };
   }
 
@@ -218,6 +220,7 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
 
   readonly #stop = (): void => {
     this.#clear();
+    this.#needsResync = false;
     this.end();
   };
 }

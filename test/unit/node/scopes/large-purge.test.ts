@@ -22,13 +22,13 @@ test("a large purge queues only the events that watchers will read", () =>
     hold.mockRestore();
   }));
 
-test("the resync of a large table lets the event loop run, and includes what changes meanwhile", () =>
+test("the resync of a large table lets the event loop run, includes what changes meanwhile, and survives stop()", () =>
   simulate({
     seeds: 1,
     nodes: 1,
     async workload({ nodes: [node = expect.fail()] }) {
       const { names } = node;
-      const [watch, closed] = [names.watch(), names.watch()];
+      const [watch, closed, late] = [names.watch(), names.watch(), names.watch()];
       const holder = node.spawn();
       await Promise.all(Array.from({ length: 10_010 }, (_, index) => names.register(`n${index}`, holder)));
       const nextTurn = () => new Promise<void>((resolve) => setImmediate(resolve));
@@ -47,5 +47,9 @@ test("the resync of a large table lets the event loop run, and includes what cha
       expect((await resync).value).toEqual({ kind: "resync", registrations: [...names.list()] });
       await names.update("n0", () => "later");
       expect((await next).value).toMatchObject({ kind: "updated", registration: { meta: "later" } });
+
+      const [registrations, last] = [[...names.list()], late.next()];
+      await node.stop();
+      expect((await last).value).toEqual({ kind: "resync", registrations });
     },
   }));

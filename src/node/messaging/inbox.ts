@@ -6,6 +6,7 @@ import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { backgroundOf, monotonicNow, uncapTimeout } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { ClusterMessage } from "../../machine/protocol.ts";
+import { looksAborted } from "../../runtime/calls/call-signal.ts";
 import { callError, RemoteReply, type ReplyChannel } from "../../runtime/calls/reply.ts";
 import { PeerClocks } from "../../runtime/overload/peer-clocks.ts";
 import { Delivery, originOf } from "../../runtime/processes/delivery.ts";
@@ -339,8 +340,7 @@ export class Inbox {
       const { cause, circle, isBehindAsync, isNotBegun, limit, mailbox, reason, trace } = message;
       const error = reason?.kind === "error" ? attachTrace(reason.error, trace) : undefined;
       // The timeout has aborted the handler, and a busy event loop can read that failure before it runs the call's timer.
-      if (error instanceof Error && error.name === "AbortError" && calls.nowMs() >= call.dueAtMs)
-        call.expire();
+      if (looksAborted(error) && calls.nowMs() >= call.dueAtMs) call.expire();
       else
         call.reject(
           callError(call.callee, {

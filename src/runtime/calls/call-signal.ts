@@ -62,6 +62,14 @@ export abstract class SignalledReply {
   }
 }
 
+/** For an error from another node, which is a copy: true if it or its `cause` is an `AbortError`. */
+export function looksAborted(error: unknown): boolean {
+  return (
+    error instanceof Error &&
+    [error, error.cause].some((each) => each instanceof Error && each.name === "AbortError")
+  );
+}
+
 /** True if the error is the signal's abort reason, or has it as its `cause`, as the `AbortError` of Node.js does. */
 export function isCausedByAbort(error: unknown, signal: AbortSignal | undefined): boolean {
   if (signal?.aborted !== true) return false;

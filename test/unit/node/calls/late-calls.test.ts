@@ -194,16 +194,31 @@ describe("a delayed call whose caller is still waiting", () => {
     return { a, b, holdTimers, shells };
   }
 
-  test("a call fails as a timeout, not with its aborted handler's error, when the caller's timer is late", async () => {
-    const { a, b, holdTimers, shells } = await startWithLateTimer();
-    const callee = b.spawn((_, { callSignal }) => once(callSignal, "abort"));
-    const result = a.call(callee, 1, { timeoutMs: 400 }).catch((error) => error.code);
-    await shells.run(390);
-    const heldTimers = holdTimers();
-    await shells.run(200);
-    for (const run of heldTimers) run();
-    expect(await result).toBe("TIMEOUT");
-  });
+  const wrap = (cause: unknown) => Promise.reject(new Error("The query failed.", { cause }));
+
+  test.each<[string, (signal: AbortSignal) => Promise<unknown>]>([
+    ["the abort reason", (signal) => once(signal, "abort")],
+    [
+      "an error that wraps the abort reason",
+      (signal) => once(signal, "abort").then(() => wrap(signal.reason)),
+    ],
+    [
+      "an error that wraps an AbortError",
+      (signal) => once(new EventTarget(), "never", { signal }).catch(wrap),
+    ],
+  ])(
+    "a call with a late timer fails as a timeout, although its aborted handler fails with %s",
+    async (_, work) => {
+      const { a, b, holdTimers, shells } = await startWithLateTimer();
+      const callee = b.spawn((_, { callSignal }) => work(callSignal));
+      const result = a.call(callee, 1, { timeoutMs: 400 }).catch((error) => error.code);
+      await shells.run(390);
+      const heldTimers = holdTimers();
+      await shells.run(200);
+      for (const run of heldTimers) run();
+      expect(await result).toBe("TIMEOUT");
+    },
+  );
 
   test("an expired call is not resent behind later messages when the caller's timer is late", async () => {
     const { a, b, holdTimers, shells } = await startWithLateTimer();

@@ -34,7 +34,9 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
     const benchmark = benchmarkNamed(name);
     expect(references.length, name).toBe(benchmark.quickAlone ? 0 : benchmark.references.length);
     const canBeZero = unit === "bytes per emit" || unit === "failed reads";
-    for (const { name: other, ratios } of references)
+    for (const { name: other, ratios } of references) {
+      expect(ratios, `${name}: ${other}`).not.toEqual([]);
       expect(Math.min(...ratios), `${name}: ${other}`).toBeGreaterThan(canBeZero ? -1 : 0);
+    }
   }
 });

@@ -121,6 +121,7 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
         await feeds.joinAll([a, b, c]);
         await Promise.all([a.drain(), sim.sleep(sim.random() * 100).then(() => b.drain())]);
         await feeds.hosts.get("n3")?.refresh();
+        expect(feeds.counts([c])).toEqual([12]);
         expect(feeds.runs.slice(12).filter(({ handed }) => handed === undefined)).toEqual([]);
       },
       { seeds: 5 },

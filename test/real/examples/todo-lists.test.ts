@@ -25,6 +25,14 @@ import { PostgresServer } from "../../support/servers/postgres-server.ts";
 /** The users that the list is shared with during each kill. Each is an object that may run on either node. */
 const FRIENDS = ["carol", "dave", "erin", "frank", "grace", "heidi"];
 
+const WARNINGS_AFTER_KILL = [
+  /A node was lost/,
+  // A kill can interrupt `share` between its two saves. The page then calls again.
+  /call to an object failed.*"call":"share"/,
+  // A page can rejoin before the killed node is declared down, and that node cannot confirm the join.
+  /A client joined a topic before all nodes knew/,
+];
+
 let browser: Browser;
 beforeAll(async () => {
   browser = await openBrowser();
@@ -106,10 +114,10 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
     expect(await firstSeen(port, "eve", secret)).toEqual({ status: "refused", reason: expect.any(String) });
   example.signal("SIGTERM");
   expect(await example.ended()).toBe(0);
-  // A kill can interrupt `share` between its two saves. The server logs that, and the page calls again.
-  expect(
-    example.stderr.replace(/^.*(A node was lost|call to an object failed.*"call":"share").*\n/gm, ""),
-  ).toBe("");
+  const unexpected = example.stderr
+    .split("\n")
+    .filter((line) => line !== "" && !WARNINGS_AFTER_KILL.some((warning) => warning.test(line)));
+  expect(unexpected, unexpected[0]).toEqual([]);
 }
 
 async function firstSeen(port: number, user: string, topic: string): Promise<Seen<unknown>> {

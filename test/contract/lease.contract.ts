@@ -1,11 +1,16 @@
 import { describe, vi } from "vitest";
 import { perTest } from "../support/per-test.ts";
 import { LONG_TTL_MS, SHORT_TTL_MS } from "../support/strict/ttl.ts";
-import { describeExpiry } from "./lease/expiry.ts";
+import { describeExpiry, describeQuorumExpiry } from "./lease/expiry.ts";
 import { type LeaseHarness, makeFixture, ResendingPeer } from "./lease/fixture.ts";
-import { describeDataLoss, describeSilence } from "./lease/guard.ts";
+import { describeDataLoss, describeSilence, describeSuspension } from "./lease/guard.ts";
 import { describeQueues } from "./lease/queues.ts";
-import { describeConnections, describeFirstUse, describeSessions } from "./lease/sessions.ts";
+import {
+  describeConnections,
+  describeFirstUse,
+  describeInitialization,
+  describeSessions,
+} from "./lease/sessions.ts";
 import { describeTokens, describeVotes } from "./lease/votes.ts";
 
 export type { LeaseHarness } from "./lease/fixture.ts";
@@ -16,12 +21,19 @@ const MAX_CONCURRENT_TESTS = 16;
 /**
  * Defines the contract tests that every lease store must pass. Lease servers are independent, so the tests use only
  * one.
+ *
+ * @param kind `quorum` for several servers that can lose data, `single` for a store that acts as one server
  */
-export function describeLeases(name: string, makeHarness: (ttlMs: number) => Promise<LeaseHarness>): void {
+export function describeLeases(
+  name: string,
+  kind: "quorum" | "single",
+  makeHarness: (ttlMs: number) => Promise<LeaseHarness>,
+): void {
   vi.setConfig({ maxConcurrency: MAX_CONCURRENT_TESTS });
 
   describe(name, () => {
     const get = perTest(async () => makeFixture(await makeHarness(LONG_TTL_MS)));
+    if (kind === "quorum") describeInitialization(get);
     describeFirstUse(get);
     describeSessions(get);
     describeVotes(get);
@@ -34,6 +46,10 @@ export function describeLeases(name: string, makeHarness: (ttlMs: number) => Pro
     const get = perTest(async () => makeFixture(await makeHarness(SHORT_TTL_MS), ResendingPeer));
     describeExpiry(get);
     describeSilence(get);
-    describeDataLoss(get);
+    if (kind === "quorum") {
+      describeQuorumExpiry(get);
+      describeSuspension(get);
+      describeDataLoss(get);
+    }
   });
 }

@@ -26,20 +26,6 @@ export function describeExpiry(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
-    const { harness, ttlMs } = get();
-    if (harness.store.servers.length === 1) return;
-    const [a, b] = [await get().member("a"), await get().member("b")];
-    // Restart both TTLs here, however long the second client took to connect.
-    await Promise.all([a.renew(), b.renew()]);
-    await get().pass(0.6 * ttlMs);
-    await a.take("x");
-    expect(await b.confirm("y", 200, "attach")).toBe("stored");
-    await get().pass(0.6 * ttlMs);
-    expect(await a.read("x")).toMatchObject({ kind: "vote" });
-    expect(await a.read("y")).toMatchObject({ kind: "vote" });
-  });
-
   test.concurrent("a lease server's renewal replies carry a server timestamp that advances with time", async () => {
     const a = await get().member("a");
     const first = await a.renew();
@@ -57,24 +43,6 @@ export function describeExpiry(get: Get): void {
     await again.open();
     expect(await again.read("x")).toEqual({ kind: "none" });
     expect(await again.confirm("x", 500)).toBe("lost");
-  });
-
-  test.concurrent("a newly initialized lease server immediately issues fencing tokens above the given minimum", async () => {
-    if (get().harness.dataLoss === undefined) return;
-    const peer = await get().peer("a");
-    // First use can be distinguished from data loss only after the server has been up for longer than a session lasts.
-    await eventually(async () => {
-      const status = await get().status();
-      return status.kind === "guarded" && status.upMs > get().ttlMs;
-    });
-    const first = await get().status();
-    if (first.kind !== "guarded") throw new Error("it should keep out");
-    const recover = { kind: "recover", guard: first.guard, floor: 5_000, first: true } as const;
-    expect(await peer.ask(SERVER, recover)).toEqual({ kind: "ready", maxToken: 5_000 });
-    // A second client that initializes the server at the same time changes nothing.
-    expect(await peer.ask(SERVER, { ...recover, floor: 9_000 })).toEqual({ kind: "ready", maxToken: 5_000 });
-    const member = await get().member("b");
-    expect(await member.take("x")).toBe(5_001);
   });
 
   test.concurrent("a name's fencing token increases with every grant, however the previous lease ended", async () => {
@@ -98,5 +66,38 @@ export function describeExpiry(get: Get): void {
     await get().pass(1.1 * get().ttlMs, [b, c]);
     expect(await c.acquire("x")).toMatchObject({ kind: "reserved" });
     expect(await b.acquire("x", { ticket: 0 })).toMatchObject({ kind: "granted" });
+  });
+}
+
+/** The tests that apply only to the servers of a quorum. */
+export function describeQuorumExpiry(get: Get): void {
+  test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
+    const { ttlMs } = get();
+    const [a, b] = [await get().member("a"), await get().member("b")];
+    // Restart both TTLs here, however long the second client took to connect.
+    await Promise.all([a.renew(), b.renew()]);
+    await get().pass(0.6 * ttlMs);
+    await a.take("x");
+    expect(await b.confirm("y", 200, "attach")).toBe("stored");
+    await get().pass(0.6 * ttlMs);
+    expect(await a.read("x")).toMatchObject({ kind: "vote" });
+    expect(await a.read("y")).toMatchObject({ kind: "vote" });
+  });
+
+  test.concurrent("a newly initialized lease server immediately issues fencing tokens above the given minimum", async () => {
+    const peer = await get().peer("a");
+    // First use can be distinguished from data loss only after the server has been up for longer than a session lasts.
+    await eventually(async () => {
+      const status = await get().status();
+      return status.kind === "guarded" && status.upMs > get().ttlMs;
+    });
+    const first = await get().status();
+    if (first.kind !== "guarded") throw new Error("it should keep out");
+    const recover = { kind: "recover", guard: first.guard, floor: 5_000, first: true } as const;
+    expect(await peer.ask(SERVER, recover)).toEqual({ kind: "ready", maxToken: 5_000 });
+    // A second client that initializes the server at the same time changes nothing.
+    expect(await peer.ask(SERVER, { ...recover, floor: 9_000 })).toEqual({ kind: "ready", maxToken: 5_000 });
+    const member = await get().member("b");
+    expect(await member.take("x")).toBe(5_001);
   });
 }

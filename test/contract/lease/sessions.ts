@@ -6,22 +6,6 @@ import { type Get, SERVER } from "./fixture.ts";
 import { only, SessionClient, VALUE } from "./session-client.ts";
 
 export function describeFirstUse(get: Get): void {
-  test("an uninitialized lease server refuses requests, and reports that it has no data", async () => {
-    if (get().harness.dataLoss === undefined) return;
-    expect(await get().status()).toMatchObject({ kind: "guarded", empty: true, needsFloor: true });
-    const peer = await get().peer("a");
-    const member = new SessionClient(peer, SERVER);
-    expect(await member.open()).toMatchObject({ kind: "guarded" });
-    expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
-  });
-
-  test("an empty lease server ignores an initialization request that carries the wrong id", async () => {
-    if (get().harness.dataLoss === undefined) return;
-    const peer = await get().peer("a");
-    const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
-    expect(await peer.ask(SERVER, recover)).toMatchObject({ kind: "guarded" });
-  });
-
   test("a lease server refuses a client whose settings differ, and replies with its own settings", async () => {
     await get().member("a");
     const other = new LeasePeer(get().harness.misconfiguredStore, "b");
@@ -126,5 +110,22 @@ export function describeConnections(get: Get): void {
     await get().harness.heal(SERVER);
     expect(await get().status()).toMatchObject({ kind: "ready" });
     expect(a.peer.calls.length).toBe(calls);
+  });
+}
+
+/** Only servers that can lose data need to be initialized. */
+export function describeInitialization(get: Get): void {
+  test("an uninitialized lease server refuses requests, and reports that it has no data", async () => {
+    expect(await get().status()).toMatchObject({ kind: "guarded", empty: true, needsFloor: true });
+    const peer = await get().peer("a");
+    const member = new SessionClient(peer, SERVER);
+    expect(await member.open()).toMatchObject({ kind: "guarded" });
+    expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
+  });
+
+  test("an empty lease server ignores an initialization request that carries the wrong id", async () => {
+    const peer = await get().peer("a");
+    const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
+    expect(await peer.ask(SERVER, recover)).toMatchObject({ kind: "guarded" });
   });
 }

@@ -50,4 +50,4 @@ async function harness(ttlMs: number): Promise<LeaseHarness> {
   };
 }
 
-describeLeases("the leases of the embedded bus", harness);
+describeLeases("the leases of the embedded bus", "single", harness);

@@ -35,4 +35,4 @@ async function harness(ttlMs: number): Promise<LeaseHarness> {
   };
 }
 
-describeLeases("jetstreamLeases", harness);
+describeLeases("jetstreamLeases", "single", harness);

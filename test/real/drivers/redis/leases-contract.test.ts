@@ -47,4 +47,4 @@ async function redisHarness(ttlMs: number): Promise<LeaseHarness> {
   };
 }
 
-describeLeases("redisLeases", redisHarness);
+describeLeases("redisLeases", "quorum", redisHarness);

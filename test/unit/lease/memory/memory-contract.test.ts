@@ -44,4 +44,4 @@ async function memoryHarness(): Promise<LeaseHarness> {
   };
 }
 
-describeLeases("in-memory lease servers", memoryHarness);
+describeLeases("in-memory lease servers", "quorum", memoryHarness);

@@ -1,5 +1,6 @@
 import { Agent, type IncomingMessage, request } from "node:http";
 import { text } from "node:stream/consumers";
+import { SESSION_TTL } from "../../src/addons/http/limits.ts";
 import { startService } from "../../src/http.ts";
 import { type ClusterNode, createPubSub, type Process, type Subscription } from "../../src/index.ts";
 import { sendInLanes, sendInWindows } from "../load/sending.ts";
@@ -115,18 +116,23 @@ const sessions: Subject = {
     const ownProcesses = here.stats().processes;
     // Not `fetch`, whose own work would hide that of the service.
     const agent = new Agent({ keepAlive: true });
-    const ask = async (method: string, path: string): Promise<string> => {
+    const ask = async (method: string, path: string, json?: object): Promise<string> => {
+      const headers = json && { "content-type": "application/json" };
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        request(`${service.url}/v1/sessions${path}`, { method, agent }, resolve).on("error", reject).end();
+        request(`${service.url}/v1/sessions${path}`, { method, agent, headers }, resolve)
+          .on("error", reject)
+          .end(json && JSON.stringify(json));
       });
       const body = await text(response);
       if ((response.statusCode ?? 0) >= 300) throw new Error(`${method} was refused: ${body}`);
       return body;
     };
+    // With the default TTL, the first sessions can expire before the run closes them.
+    const open = async (): Promise<string> =>
+      JSON.parse(await ask("POST", "", { ttlMs: SESSION_TTL.max })).session;
     const ids: string[] = [];
     return {
-      add: (size) =>
-        sendInLanes(size, CONNECTIONS, async () => ids.push(JSON.parse(await ask("POST", "")).session)),
+      add: (size) => sendInLanes(size, CONNECTIONS, async () => ids.push(await open())),
       use: (size) => sendInLanes(size, CONNECTIONS, (item) => ask("PUT", `/${ids[item]}/groups/group`)),
       remove: (size) => sendInLanes(size, CONNECTIONS, () => ask("DELETE", `/${ids.pop()}`)),
       count: () => here.stats().processes - ownProcesses,

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { assert, expect, test } from "vitest";
 import { makeSessionId } from "../../../src/lease/requests.ts";
 import { eventually } from "../../support/eventually.ts";
 import { type Get, SERVER } from "./fixture.ts";
@@ -72,14 +72,18 @@ export function describeExpiry(get: Get): void {
 /** The tests that apply only to the servers of a quorum. */
 export function describeQuorumExpiry(get: Get): void {
   test.concurrent("acquiring a lease also renews the TTL of the client's session", async () => {
-    const { ttlMs } = get();
-    const [a, b] = [await get().member("a"), await get().member("b")];
-    // Restart both TTLs here, however long the second client took to connect.
-    await Promise.all([a.renew(), b.renew()]);
-    await get().pass(0.6 * ttlMs);
+    const { harness, ttlMs } = get();
+    const [a, b, observer] = [await get().member("a"), await get().member("b"), await get().member("c")];
+    // Restart both TTLs here, however long the clients took to connect.
+    const startMs = Math.max(...(await Promise.all([a, b].map(renewedAtMs))));
+    // This follows the server's clock. The steps of `pass` add up their delays, and the sessions could expire meanwhile.
+    const passUntil = async (elapsedMs: number): Promise<void> => {
+      while ((await renewedAtMs(observer)) < startMs + elapsedMs) await harness.pass(ttlMs / 32);
+    };
+    await passUntil(0.5 * ttlMs);
     await a.take("x");
     expect(await b.confirm("y", 200, "attach")).toBe("stored");
-    await get().pass(0.6 * ttlMs);
+    await passUntil(1.05 * ttlMs);
     expect(await a.read("x")).toMatchObject({ kind: "vote" });
     expect(await a.read("y")).toMatchObject({ kind: "vote" });
   });
@@ -100,4 +104,11 @@ export function describeQuorumExpiry(get: Get): void {
     const member = await get().member("b");
     expect(await member.take("x")).toBe(5_001);
   });
+}
+
+/** Renews the session, and returns the server's time. */
+async function renewedAtMs(client: SessionClient): Promise<number> {
+  const reply = await client.renew();
+  assert(reply.kind === "kept");
+  return reply.serverMs;
 }

@@ -27,6 +27,10 @@ describe("value encoding", () => {
     );
   });
 
+  test("a Buffer of 35 bytes and an array of 58 numbers do not arrive as strings", () => {
+    for (const input of [Buffer.alloc(35, 200), Array(58).fill(1)]) expect(received(input)).toEqual(input);
+  });
+
   test.each<[string, unknown]>([
     ["undefined", undefined],
     ["minus zero", -0],

@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { type DestinationStream, destination, pino, stdSerializers } from "pino";
+import { type DestinationStream, destination, pino } from "pino";
 import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
 import { makeName } from "../kernel/ids.ts";
@@ -49,7 +49,5 @@ export function loggerOf(
   level: LogLevel = "warn",
   stream: DestinationStream = destination({ fd: 2, sync: true }),
 ): Logger {
-  // The library logs errors under `error`, but pino only serializes `err` by default. Other errors would be logged as `{}`.
-  const serializers = { error: stdSerializers.err };
-  return pino({ level: environment.logLevel ?? level, serializers }, stream);
+  return pino({ level: environment.logLevel ?? level }, stream);
 }

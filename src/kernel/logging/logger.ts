@@ -22,6 +22,7 @@ const MAX_CAUSES = 4;
 const STACK_FRAME = /\n {4}at .*(:\d+:\d+|<anonymous>)\)?$/gm;
 /** JSON repeats the shared parts of a value, so a small value can take minutes to print. */
 const MAX_FIELD_CHARS = 100_000;
+const PINO_SERIALIZERS = Symbol.for("pino.serializers");
 /** Under Jest, the errors of Node.js itself belong to another realm, where `instanceof` fails. */
 const isError = (value: unknown): value is Error => value instanceof Error || types.isNativeError(value);
 
@@ -71,9 +72,13 @@ function toPrintable(value: unknown): unknown {
 }
 
 function toJson(value: unknown): unknown {
-  if (isError(value)) return `${value.stack ?? value.message}${causesOf(value, MAX_CAUSES)}`;
+  if (isError(value)) return stackOf(value);
   if (typeof value === "bigint" || typeof value === "symbol") return value.toString();
   return value instanceof Map ? [...value] : value;
+}
+
+function stackOf(error: Error): string {
+  return `${error.stack ?? error.message}${causesOf(error, MAX_CAUSES)}`;
 }
 
 /** Leaves out messages, also a replaced one that is still in the stack. An error is often wrapped because its message repeats input. */
@@ -89,6 +94,39 @@ function causesOf(error: Error, depth: number): string {
   }
 }
 
+/**
+ * pino prints an error's message and stack only in a field that has a serializer. Returns a view of a pino logger that has the
+ * missing serializers, or any other logger unchanged. Converting `details` instead would hide the errors from the user's hooks
+ * and formatters, and `child()` would call the user's `onChild`.
+ */
+function withErrorSerializers(logger: Logger, details: object): Logger {
+  if (!(PINO_SERIALIZERS in logger)) return logger;
+  const added = Object.entries(details)
+    .filter(([key, value]) => isError(value) && key !== pinoErrorKey(logger))
+    .map(([key]) => [key, serializeError]);
+  if (added.length === 0) return logger;
+  const value = Object.assign(Object.fromEntries(added), logger[PINO_SERIALIZERS]);
+  return Object.create(logger, { [PINO_SERIALIZERS]: { value } });
+}
+
+/** The field to which pino applies its `err` serializer. The root logger, a child's prototype, has it under a private symbol. */
+function pinoErrorKey(logger: object | null): unknown {
+  if (logger === null) return undefined;
+  const symbol = Object.getOwnPropertySymbols(logger).find(
+    ({ description }) => description === "pino.errorKey",
+  );
+  return symbol === undefined ? pinoErrorKey(Object.getPrototypeOf(logger)) : Reflect.get(logger, symbol);
+}
+
+/** Adds to what pino prints anyway. Its own serializer would reveal the messages of causes, and fields that `toJSON` hides. */
+function serializeError(error: unknown): unknown {
+  // The user's formatter may have converted it.
+  if (!isError(error)) return error;
+  const fields = "toJSON" in error && typeof error.toJSON === "function" ? error.toJSON() : error;
+  if (typeof fields !== "object") return fields;
+  return { type: error.name, message: error.message, stack: stackOf(error), ...fields };
+}
+
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
 export function safeLogger(logger: Logger): TracingLogger {
   const guard =
@@ -96,6 +134,9 @@ export function safeLogger(logger: Logger): TracingLogger {
     (details: object, message: string, trace?: TracePosition): void =>
       // Drop the current async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
       // reported.
-      void runCaught(() => inTraceOnly(trace, () => logger[level](details, message)), ignore);
+      void runCaught(
+        () => inTraceOnly(trace, () => withErrorSerializers(logger, details)[level](details, message)),
+        ignore,
+      );
   return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };
 }

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { Value } from "../../src/kernel/values/value.ts";
+import { KINDS } from "./sized-values.ts";
 
 const limit = { name: "messageBytes", bytes: 512 * 1024 };
 
@@ -7,8 +8,13 @@ export function encode(input: unknown): Value {
   return Value.encode(input, limit, "message");
 }
 
-/** Values of all kinds. Invalid dates are left out, because `isDeepStrictEqual` finds two of them different. */
-export const anyValue = fc.anything({
+/** `fc.anything` alone makes nothing longer than ten items, which is below every size constant of the codec. */
+const longValue = fc
+  .tuple(fc.constantFrom(...Object.values(KINDS)), fc.oneof(fc.nat(70), fc.nat(600)))
+  .map(([make, length]): unknown => make(length));
+
+/** Invalid dates are left out, because `isDeepStrictEqual` finds two of them different. */
+const nestedValue = fc.anything({
   withBigInt: true,
   withBoxedValues: true,
   withMap: true,
@@ -22,6 +28,7 @@ export const anyValue = fc.anything({
     fc.constantFrom("__proto__", "constructor", "toJSON", "hasOwnProperty", "", "7"),
   ),
   values: [
+    longValue,
     fc.boolean(),
     fc.integer(),
     fc.double(),
@@ -35,3 +42,6 @@ export const anyValue = fc.anything({
     fc.constantFrom(/a(b)*/giu, /^$/),
   ],
 });
+
+/** Values of all kinds. */
+export const anyValue = fc.oneof({ weight: 3, arbitrary: nestedValue }, { weight: 1, arbitrary: longValue });

@@ -28,7 +28,7 @@ test("parsing a NATS subject returns the parts it was built from", () => {
 });
 
 test("user-chosen cluster and scope names never appear verbatim in a NATS subject", () => {
-  const anyText = fc.string({ unit: "binary", minLength: 1 });
+  const anyText = fc.string({ unit: "binary", minLength: 1, maxLength: 200 });
   fc.assert(
     fc.property(anyText, anyText, (cluster, scope) => {
       const subjects = new Subjects(cluster, id("n"));

@@ -1,3 +1,4 @@
+import { strictEqual } from "node:assert";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -22,28 +23,36 @@ describe("a bounded queue", () => {
       },
       { weight: 1, arbitrary: fc.constant({ kind: "clear" as const, count: 1 }) },
     );
+    // Only a ring of more than 1,024 slots shrinks. Hundreds of thousands of `expect` calls would take seconds.
+    const scales = fc.constantFrom(1, 1, 1, 30);
     fc.assert(
-      fc.property(fc.integer({ min: 1, max: 200 }), fc.array(step, { maxLength: 60 }), (capacity, steps) => {
-        const queue = queueOf(capacity);
-        let model: number[] = [];
-        let next = 0;
-        for (const { kind, count } of steps) {
-          for (let time = 0; time < count; time += 1) {
-            if (kind === "push") {
-              const room = model.length < capacity;
-              expect(queue.push(next)).toBe(room);
-              if (room) model.push(next);
-              next += 1;
-            } else if (kind === "shift") {
-              expect(queue.shift()).toBe(model.shift());
-            } else {
-              queue.clear();
-              model = [];
+      fc.property(
+        fc.integer({ min: 1, max: 200 }),
+        fc.array(step, { maxLength: 60 }),
+        scales,
+        (size, steps, scale) => {
+          const capacity = size * scale;
+          const queue = queueOf(capacity);
+          let model: number[] = [];
+          let next = 0;
+          for (const { kind, count } of steps) {
+            for (let time = 0; time < count * scale; time += 1) {
+              if (kind === "push") {
+                const room = model.length < capacity;
+                strictEqual(queue.push(next), room);
+                if (room) model.push(next);
+                next += 1;
+              } else if (kind === "shift") {
+                strictEqual(queue.shift(), model.shift());
+              } else {
+                queue.clear();
+                model = [];
+              }
+              strictEqual(queue.length, model.length);
             }
-            expect(queue.length).toBe(model.length);
           }
-        }
-      }),
+        },
+      ),
     );
   });
 

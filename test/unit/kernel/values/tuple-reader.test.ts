@@ -1,3 +1,4 @@
+import { deepStrictEqual } from "node:assert";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
@@ -6,13 +7,13 @@ import { readTuples, readValue } from "../../../../src/kernel/values/tuple-reade
 import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 
 test.each(EDGES)("tuple reader decodes a number, string, list or byte array of size %i", (size) => {
-  expect(readTuples(pack(tupleOfSize(size)))).toEqual([tupleOfSize(size)]);
+  deepStrictEqual(readTuples(pack(tupleOfSize(size))), [tupleOfSize(size)]);
 });
 
 test("tuple reader decodes any sequence of tuples like the MessagePack library", () => {
   const packed = [...anyTuples(1_000), [{ of: ["a newer version"] }, 1n << 60n]].map(pack);
   const amidOthers = Buffer.concat([Uint8Array.of(0xc1), ...packed, Uint8Array.of(0xc1)]).subarray(1, -1);
-  expect(readTuples(amidOthers)).toStrictEqual(packed.map(unpack));
+  deepStrictEqual(readTuples(amidOthers), packed.map(unpack));
 });
 
 test("only messages share their empty lists and undefined metadata", () => {
@@ -39,7 +40,7 @@ test("tuple reader refuses lists that declare more items than there are bytes", 
 });
 
 test("tuple reader throws only MalformedError on arbitrary bytes", () => {
-  const outcomes = fc.sample(fc.uint8Array(), { numRuns: 5_000, seed: 1 }).map((bytes) => {
+  const outcomes = fc.sample(fc.uint8Array({ maxLength: 40 }), { numRuns: 5_000, seed: 1 }).map((bytes) => {
     try {
       return readTuples(bytes).constructor;
     } catch (error) {
@@ -57,7 +58,7 @@ test("the custom MessagePack decoder agrees with the MessagePack library on vali
       return (error as Error).constructor;
     }
   };
-  for (const bytes of anyTuples(1_000).map(pack)) expect(readValue(bytes)).toStrictEqual(unpack(bytes));
+  for (const bytes of anyTuples(1_000).map(pack)) deepStrictEqual(readValue(bytes), unpack(bytes));
   const packed = pack({ id: [1, -2, undefined, 0.5], at: { n: null } });
   for (let index = 0; index < packed.length; index += 1)
     for (const byte of [0x00, 0x80, 0x90, 0xa0, 0xc0, 0xc1, 0xd4, 0xd6]) {

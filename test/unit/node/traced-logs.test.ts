@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { trace } from "@opentelemetry/api";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { type ClusterNode, createPubSub, defineObject, memoryObjects } from "../../../src/index.ts";
 import { openTelemetry } from "../../../src/otel.ts";
 import { Shells } from "../../support/clusters/shells.ts";
@@ -115,6 +115,7 @@ test.each<[label: string, line: string, span: string, Act]>([
   async (_label, line, span, act) => {
     const spans = new RecordedSpans();
     const transaction = new AsyncLocalStorage<string>();
+    onTestFinished(() => transaction.disable());
     const lines: [spanId: string | undefined, transaction: string | undefined][] = [];
     const log = (_details: object, message: string): void => {
       if (message.startsWith(line))

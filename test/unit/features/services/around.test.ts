@@ -1,9 +1,11 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { expect, test } from "vitest";
+import { afterAll, expect, test } from "vitest";
 import { defineService, type ServiceAround } from "../../../../src/index.ts";
 import { collect, ServiceCluster } from "./cluster.ts";
 
 const requests = new AsyncLocalStorage<string>();
+// An enabled storage would slow down the promises of all later files in this worker.
+afterAll(() => requests.disable());
 
 async function open(around: ServiceAround) {
   const cluster = new ServiceCluster("around");

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { Duplex } from "node:stream";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import type { WebSocket } from "ws";
 import type { ClientConnection } from "../../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../../src/addons/channels/limits/limits.ts";
@@ -316,6 +316,7 @@ test("WebSockets share one idle timer, and keep their own deadlines", () => {
 
 test("an idle WebSocket is not closed in another user's async context", () => {
   const storage = new AsyncLocalStorage<string>();
+  onTestFinished(() => storage.disable());
   const seen: unknown[] = [];
   openIn(new WebSocketGroup(checkLimits({ idleMs: 1_000 })), () => seen.push(storage.getStore()));
   storage.run("ann", () => vi.advanceTimersByTime(1_000));

@@ -29,10 +29,17 @@ const PACKAGES: Readonly<Record<string, { readonly apt: string; readonly brew: s
 
 /** Returns what a test file and its helpers declare in lines such as `// Needs: nats-server, Linux`. */
 export function needsOf(test: string): readonly string[] {
-  const lines = filesUsedBy(resolve(test)).map(
-    (file) => /^\/\/ Needs: (.+)$/m.exec(readFileSync(file, "utf8"))?.[1],
-  );
-  return [...new Set(lines.flatMap((line) => line?.split(", ") ?? []))];
+  return [...new Set(filesUsedBy(resolve(test)).flatMap(needsDeclaredIn))];
+}
+
+/** Hundreds of test files import the same helpers. */
+const needsByFile = new Map<string, readonly string[]>();
+
+function needsDeclaredIn(file: string): readonly string[] {
+  const needs =
+    needsByFile.get(file) ?? /^\/\/ Needs: (.+)$/m.exec(readFileSync(file, "utf8"))?.[1]?.split(", ") ?? [];
+  needsByFile.set(file, needs);
+  return needs;
 }
 
 /** Returns why this machine does not meet a need, with the remedy, or undefined if it does. */

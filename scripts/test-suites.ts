@@ -1,4 +1,4 @@
-import { readdirSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { sep } from "node:path";
 
 /** `quick` is `npm test`, and `rest` is what `npm run test:all` adds to it. */
@@ -13,12 +13,8 @@ const QUICK = [
   "real/addons/http/internals.",
   "real/addons/http/limits.",
   "real/addons/http/objects.",
-  "real/addons/http/several-servers.",
   "real/addons/nats/bridge.",
-  "real/addons/otel/otel-services.",
   "real/addons/otel/otel.",
-  "real/addons/socket-io/awaited-join.",
-  "real/addons/socket-io/closing.",
   "real/addons/socket-io/contract-",
   "real/addons/socket-io/delivery.",
   "real/addons/socket-io/recovery.",
@@ -26,49 +22,115 @@ const QUICK = [
   "real/bus/nats-contract.",
   "real/cli/services.",
   "real/drivers/jetstream/contract.",
-  "real/drivers/redis/leases-differential.",
   "real/drivers/redis/objects-contract.",
-  "real/erlang/",
   "real/features/objects/objects-store-file.",
-  "real/features/pubsub/subscriptions-model.",
-  "real/features/pubsub/topics-and-presence.",
   "real/features/singleton/singleton.",
+  "real/guarantees/bad-input.",
   "real/guarantees/groups.",
   "real/guarantees/limits-and-shutdown.",
   "real/guarantees/monitors.",
   "real/guarantees/names.",
   "real/guarantees/objects-partition.",
   "real/guarantees/partition.",
+  "real/guarantees/services-chains.",
   "real/guarantees/services-faults.",
   "real/guarantees/services.",
   "real/guarantees/strict-queue.",
   "real/guarantees/strict.",
   "real/lease/token.",
+  "real/strict/strict-majority.",
   "real/docs/permissions.",
 ];
 
-/** Exceptions from `QUICK`: tests of the project's tools, and slow tests of large loads. */
+/** Exceptions from `QUICK`: tests of the project's tools, and slow tests of loads, models and corner cases. */
 const NOT_QUICK = [
-  "unit/sim/",
+  "unit/addons/channels/broadcast/audiences.",
+  "unit/addons/channels/limits/budgets.",
+  "unit/addons/channels/limits/user-objects.",
+  "unit/addons/channels/live/live-recovery.",
+  "unit/api/family-overview.",
   "unit/bench/",
+  "unit/cluster/clashes.",
+  "unit/cluster/merge.property.",
+  "unit/cluster/scale.",
+  "unit/cluster/stop.",
+  "unit/documented-limits.",
+  "unit/drivers/jetstream/forks.",
+  "unit/drivers/jetstream/queues.",
   "unit/examples/",
-  "unit/features/objects/host/store/store-overload.",
-  "unit/features/objects/host/shards/moving.",
-  "unit/features/objects/eviction/memory.",
-  "unit/features/objects/eviction/memory-stalls.",
-  "unit/features/objects/eviction/memory-limit.",
-  "unit/features/objects/host/shards/drain-shards.",
-  "unit/features/objects/states/states-json.",
-  "unit/features/objects/states/states-bulk.",
-  "unit/features/objects/states/states-lost-host.",
   "unit/features/objects/eviction/eviction-",
+  "unit/features/objects/eviction/memory-limit.",
+  "unit/features/objects/eviction/memory-stalls.",
+  "unit/features/objects/eviction/memory.",
+  "unit/features/objects/host/activation/reload.",
+  "unit/features/objects/host/activation/repeated.",
+  "unit/features/objects/host/alarms/alarm-search.",
+  "unit/features/objects/host/ending.",
+  "unit/features/objects/host/shards/after-split.",
   "unit/features/objects/host/shards/distant-hosts.",
-  "unit/node/overload/load-shedding.",
-  "unit/node/traffic-growth.",
+  "unit/features/objects/host/shards/drain-shards.",
+  "unit/features/objects/host/shards/drain-together.",
+  "unit/features/objects/host/shards/host-departure.",
+  "unit/features/objects/host/shards/moving.",
+  "unit/features/objects/host/stopping.",
+  "unit/features/objects/host/store/new-host.",
+  "unit/features/objects/host/store/store-overload.",
+  "unit/features/objects/simulated.",
+  "unit/features/objects/states/states-bulk.",
+  "unit/features/objects/states/states-json.",
+  "unit/features/objects/states/states-lost-host.",
+  "unit/features/objects/stores/store-requests.",
+  "unit/features/pubsub/bus-presence.",
+  "unit/features/pubsub/bus-second-connection.",
+  "unit/features/pubsub/presence-tables.",
+  "unit/features/services/around-aborts.",
+  "unit/features/services/balancing.",
+  "unit/features/services/stream-load.",
+  "unit/features/singleton/distant-singletons.",
+  "unit/features/singleton/family/idle.",
+  "unit/features/singleton/family/placement.",
+  "unit/features/singleton/repeated.",
+  "unit/features/singleton/singleton-callbacks.",
+  "unit/features/singleton/singleton-flapping.",
+  "unit/garbage-collection.",
+  "unit/global/commands/abandoned-commands.",
+  "unit/global/commands/random-commands.",
+  "unit/groups/group-table.property.",
   "unit/kernel/values/tuple-reader.",
+  "unit/lease/quorum/contention.",
+  "unit/models/",
   "unit/monitor/chaos.",
+  "unit/monitor/networks.",
+  "unit/node/callbacks.",
+  "unit/node/connectivity/bus-stalls.",
+  "unit/node/connectivity/distant-",
+  "unit/node/connectivity/long-round-trips.",
+  "unit/node/connectivity/slow-paths.",
+  "unit/node/endless-waits.",
+  "unit/node/many-nodes.",
+  "unit/node/messaging/small-payload.",
+  "unit/node/overload/default-byte-limits.",
+  "unit/node/overload/flow-control.",
+  "unit/node/overload/load-shedding.",
+  "unit/node/overload/time-budget.",
+  "unit/node/routes/move-table.",
+  "unit/node/scopes/large-purge.",
+  "unit/node/scopes/many-prefixes.",
+  "unit/node/scopes/name-backlogs.",
+  "unit/node/scopes/name-moves.",
+  "unit/node/scopes/table-overload.",
+  "unit/node/strict/long-queues.",
+  "unit/node/strict/strict-repeated.",
+  "unit/node/traffic-growth.",
+  "unit/node/waiting-methods.",
+  "unit/replication/pacing.",
+  "unit/sim/",
   "unit/testing/long-waits.",
+  "unit/testing/simulated-servers.",
 ];
+
+/** A test with `{ tags: "slow" }` belongs to `rest`, even if its file is quick. */
+export const SLOW_TAG = "slow";
 
 export function filesOf(suite: Suite): readonly string[] {
   return (
@@ -76,9 +138,20 @@ export function filesOf(suite: Suite): readonly string[] {
       .map((path) => path.replaceAll(sep, "/"))
       // Next.js takes about 400 MB, so only `npm run test:next` runs its tests.
       .filter((path) => path.endsWith(".test.ts") && !path.startsWith("next/"))
-      .filter((path) => suite === "all" || isQuick(path) === (suite === "quick"))
       .map((path) => `test/${path}`)
+      .filter((file) => suite === "all" || isQuick(file) === (suite === "quick") || isShared(file))
   );
+}
+
+/** Returns Vitest's filter for the tests that a suite takes from one of its files. */
+export function tagsFilterOf(suite: Suite, file: string): string[] {
+  if (suite === "all" || !isShared(file)) return [];
+  return [suite === "quick" ? `!${SLOW_TAG}` : SLOW_TAG];
+}
+
+/** True if a test with these tags, in a file of this suite, is left to the other suite. */
+export function isLeftOut(suite: Suite, file: string, tags: readonly string[]): boolean {
+  return tagsFilterOf(suite, file).includes(tags.includes(SLOW_TAG) ? `!${SLOW_TAG}` : SLOW_TAG);
 }
 
 /** The project `unit` needs only Node.js. The project `real` starts servers and OS processes. */
@@ -94,7 +167,12 @@ export function staleEntries(): readonly string[] {
   );
 }
 
-function isQuick(path: string): boolean {
-  const matches = (prefix: string): boolean => path.startsWith(prefix);
+/** True if both suites have tests in this file. A tag that this misses has no effect, so its test still runs. */
+function isShared(file: string): boolean {
+  return isQuick(file) && readFileSync(file, "utf8").includes(`tags: "${SLOW_TAG}"`);
+}
+
+function isQuick(file: string): boolean {
+  const matches = (prefix: string): boolean => file.startsWith(`test/${prefix}`);
   return QUICK.some(matches) && !NOT_QUICK.some(matches);
 }

@@ -3,11 +3,12 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createWriteStream, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, constants, getPriority, setPriority } from "node:os";
+import { relative, sep } from "node:path";
 import { createInterface } from "node:readline";
 import { type Report, readReport, skippedFileLines, summarize } from "./count.ts";
 import { provideOptionalPrograms } from "./optional-programs.ts";
 import { needsOf, provideServers, whyUnmet } from "./test-needs.ts";
-import { filesOf, projectOf } from "./test-suites.ts";
+import { filesOf, isLeftOut, projectOf, type Suite } from "./test-suites.ts";
 import "./follow-parent.js";
 
 const VITEST = ["node_modules/vitest/vitest.mjs", "run", "--mode", "built"];
@@ -26,7 +27,8 @@ if (suite !== "quick") provideOptionalPrograms();
 const skippedFiles: Record<string, readonly string[]> = {};
 // A path may select any file.
 const hasPath = vitestArguments[0]?.startsWith("-") === false;
-const files = filesOf(hasPath ? "all" : suite).filter((file) => {
+const selected: Suite = hasPath ? "all" : suite;
+const files = filesOf(selected).filter((file) => {
   const needs = projectOf(file) === "real" ? ["POSIX", ...needsOf(file)] : needsOf(file);
   const reasons = [...new Set(needs)].flatMap((need) => whyUnmet(need) ?? []);
   if (reasons.length > 0) skippedFiles[file] = reasons;
@@ -36,8 +38,8 @@ const files = filesOf(hasPath ? "all" : suite).filter((file) => {
 const folder = `.tmp/tests/${suite}`;
 rmSync(folder, { recursive: true, force: true });
 mkdirSync(folder, { recursive: true });
-const timeoutMs = suite === "quick" && !hasPath ? QUICK_TIMEOUT_MS : undefined;
-writeFileSync(`${folder}/plan.json`, JSON.stringify({ files, timeoutMs }));
+const timeoutMs = selected === "quick" ? QUICK_TIMEOUT_MS : undefined;
+writeFileSync(`${folder}/plan.json`, JSON.stringify({ files, suite: selected, timeoutMs }));
 const env = { ...process.env, TEST_PLAN: `${folder}/plan.json` };
 
 const children: ChildProcess[] = [];
@@ -62,7 +64,7 @@ const runs = await Promise.all([...new Set(files.map(projectOf))].map(runProject
 const report: Report = {
   numPassedTests: runs.reduce((sum, run) => sum + run.numPassedTests, 0),
   numFailedTests: runs.reduce((sum, run) => sum + run.numFailedTests, 0),
-  testResults: runs.flatMap((run) => run.testResults),
+  testResults: runs.flatMap((run) => run.testResults).map(withoutOtherSuite),
   skippedFiles,
 };
 writeFileSync(`${folder}/report.json`, JSON.stringify(report));
@@ -104,6 +106,15 @@ async function runProject(project: "unit" | "real"): Promise<Report> {
     ...run,
     testResults: [...run.testResults, { name: logFile, status: "failed", message, assertionResults: [] }],
   };
+}
+
+/** Vitest reports the tests of the other suite as skipped, which CI would count as failures. */
+function withoutOtherSuite(result: Report["testResults"][number]): Report["testResults"][number] {
+  const file = relative(process.cwd(), result.name).replaceAll(sep, "/");
+  const assertionResults = result.assertionResults.filter(
+    ({ status, tags = [] }) => status !== "skipped" || !isLeftOut(selected, file, tags),
+  );
+  return { ...result, assertionResults };
 }
 
 function showProgress(line: string): void {

@@ -47,7 +47,9 @@ test("skipped tests are counted by their reason", () => {
   ]);
 });
 
-test("the test run summary lists each failed test and the first line of its error just before the totals", () => {
+test("the test run summary lists each failed test and the first line of its error just before the totals", {
+  tags: "slow",
+}, () => {
   const assertionResults = [
     { status: "passed", fullName: "saves", failureMessages: [] },
     {

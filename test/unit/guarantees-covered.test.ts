@@ -1,21 +1,31 @@
-import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
+import { filesOf } from "../../scripts/test-suites.ts";
 
 const GUARANTEES = readFileSync("docs/guarantees.md", "utf8").match(/(?<=^- \*\*)[A-Z]\d+(?=\*\*)/gm) ?? [];
 
-/** Returns the guarantees that the tests in this folder are named after. */
-function claimsIn(folder: string): readonly string[] {
-  const sources = readdirSync(folder, { recursive: true, encoding: "utf8" })
-    .filter((file) => file.endsWith(".test.ts"))
-    .map((file) => readFileSync(join(folder, file), "utf8"))
-    .join("\n");
-  const endsOfTitles = sources.matchAll(/ \(guarantees? ((?:[A-Z]\d+, )*[A-Z]\d+)\)["`]/g);
-  return [...endsOfTitles].flatMap(([, ids = ""]) => ids.split(", "));
+const IDS = String.raw`((?:[A-Z]\d+, )*[A-Z]\d+)`;
+/** A title begins with "A1, A2: " or ends with " (guarantees A1, A2)". */
+const CLAIM = new RegExp(
+  String.raw`(?:"${IDS}: [^"]+"| \(guarantees? ${IDS}\)["\`])(,\s*\{\s*tags: "slow")?`,
+  "g",
+);
+
+/** Returns the guarantees that the tests in these files are named after. */
+function claimsIn(files: readonly string[]): readonly { id: string; isSlow: boolean }[] {
+  const sources = files.map((file) => readFileSync(file, "utf8")).join("\n");
+  return [...sources.matchAll(CLAIM)].flatMap(([, leading, trailing = "", tag]) =>
+    (leading ?? trailing).split(", ").map((id) => ({ id, isSlow: tag !== undefined })),
+  );
 }
 
 test("each documented guarantee has a test on real servers that is named after it", () => {
-  const claims = claimsIn("test/real");
+  const claims = claimsIn(filesOf("all").filter((file) => file.startsWith("test/real/"))).map(({ id }) => id);
   expect(GUARANTEES).toContain("A1");
+  expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);
+});
+
+test("each documented guarantee has a test in npm test", () => {
+  const claims = claimsIn(filesOf("quick")).flatMap(({ id, isSlow }) => (isSlow ? [] : id));
   expect(GUARANTEES.filter((id) => !claims.includes(id))).toStrictEqual([]);
 });

@@ -36,6 +36,7 @@ test.each([
   ["no secret", ""],
 ])(
   "a node with %s cannot join the cluster or exchange data with it (guarantee X1)",
+  { tags: "slow" },
   async (_title, secret) => {
     const before = await droppedBy(cluster.running);
     const bus = natsBus({ servers: cluster.server.url });

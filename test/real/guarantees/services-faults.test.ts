@@ -19,7 +19,9 @@ import { type Job, SERVICE } from "../../support/services/jobs.ts";
 
 const newCluster = sharedJobHosts();
 
-test.concurrent("a service's stream delivers every value once and in order across a NATS restart (guarantee V10)", async () => {
+test.concurrent("a service's stream delivers every value once and in order across a NATS restart (guarantee V10)", {
+  tags: "slow",
+}, async () => {
   await using server = await NatsServer.start();
   // The two nodes reconnect at different times, which must not count as the death of the later one.
   await using cluster = newCluster({ server, failureDetection: { disconnectGraceMs: NEVER_MS } });
@@ -61,7 +63,9 @@ test.concurrent("a call is not retried if the service instance running it is kil
   expect(await cluster.runs()).toStrictEqual(["later", "running", "waiting"]);
 });
 
-test.concurrent("no request fails while service instances are gracefully replaced under load (guarantee V2)", async () => {
+test.concurrent("no request fails while service instances are gracefully replaced under load (guarantee V2)", {
+  tags: "slow",
+}, async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");
@@ -115,6 +119,7 @@ test.concurrent.each([
   ["suspected of failure after SIGSTOP", "SIGSTOP", { heartbeatMs: 300, suspectAfterMs: 1_200 }],
 ] as const)(
   "only read-only calls are retried elsewhere when a service's node is %s (guarantee V3)",
+  { tags: "slow" },
   async (_, signal, failureDetection) => {
     await using cluster = newCluster({ failureDetection });
     const jobs = jobsOf(await cluster.caller());
@@ -169,7 +174,9 @@ test.concurrent("a paused service instance gets few calls, and its normal share 
   await eventually(hasItsShare);
 });
 
-test.concurrent("all callers route a key to the same service instance, even across restarts (guarantee V6)", async () => {
+test.concurrent("all callers route a key to the same service instance, even across restarts (guarantee V6)", {
+  tags: "slow",
+}, async () => {
   await using cluster = newCluster();
   const [first, second] = await Promise.all([cluster.caller(), cluster.caller()]);
   const [a] = await Promise.all([cluster.serveAlone("a"), cluster.serve("b"), cluster.serve("c")]);
@@ -193,7 +200,9 @@ test.concurrent("all callers route a key to the same service instance, even acro
   expect(Math.abs(moved.length / keys.length - 1 / 4)).toBeLessThan(1 / 8);
 });
 
-test.concurrent("a service's running calls and streams are aborted when their caller is killed (guarantee V9)", async () => {
+test.concurrent("a service's running calls and streams are aborted when their caller is killed (guarantee V9)", {
+  tags: "slow",
+}, async () => {
   await using cluster = newCluster();
   const [a, caller] = await Promise.all([cluster.serve("a"), cluster.node("caller")]);
   await caller.run("callAndStream", untilAborted("call"), untilAborted("stream"));
@@ -204,7 +213,9 @@ test.concurrent("a service's running calls and streams are aborted when their ca
   await a.saw("ended", "call", "stream");
 });
 
-test.concurrent("a stream throws instead of restarting elsewhere when its service instance is killed (guarantee V10)", async () => {
+test.concurrent("a stream throws instead of restarting elsewhere when its service instance is killed (guarantee V10)", {
+  tags: "slow",
+}, async () => {
   await using cluster = newCluster();
   const jobs = jobsOf(await cluster.caller());
   const a = await cluster.serveAlone("a");

@@ -17,6 +17,7 @@ const own = ownedPerTest();
 describe.concurrent("a stalled holder of a lease-backed name", () => {
   test.each([1, 3])(
     "a stalled process learns that it lost its lease before handling messages, with %i lease server(s) (guarantees C1, C2)",
+    { tags: "slow" },
     async (servers) => {
       const resource = own(await FencedResource.start());
       const strict = own(await StrictCluster.start(2, SHORT_TTL_MS, {}, servers));

@@ -57,52 +57,56 @@ const reachedBriefly = (running: number) => expect.toBeOneOf([0, running]);
 type FaultSignals = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
 
 describe("loss of the lease server majority", () => {
-  test.concurrent.each([
-    // The paused server comes back, because it keeps its data. A killed one may have lost tokens, and would need two
-    // others to recover them.
-    ["Redis: one stopped and one killed", onRedis, REDIS, ["SIGSTOP", "SIGKILL"]],
-    // The first comes back with its data.
-    ["JetStream: both killed", onJetstream, JETSTREAM, ["SIGKILL", "SIGKILL"]],
-  ] as const satisfies readonly (readonly [string, Start, ServerCounts, FaultSignals])[])(
-    "no lease is kept or granted while two of three lease servers are down (%s) (guarantees C3, C4)",
-    async (_what, start, reach, signals) => {
-      await using stage = await start();
-      const [a, b] = stage.cluster.running;
-      const [, first, second] = stage.servers;
-      if (a === undefined || b === undefined || first === undefined || second === undefined)
-        throw new Error("there are two nodes and three servers");
-      const process = await a.node.spawn("idle");
-      await a.node.strictRegister("x", process);
-      first.signal(signals[0]);
-      second.signal(signals[1]);
-      // Lookups must fail even before the sessions expire and the outage is detected.
-      const atOnce = b.node.strictLookup("free", { timeoutMs: 400 });
-      await expect(atOnce).rejects.toMatchObject({
-        code: "NO_QUORUM",
-        reached: reachedBriefly(reach.reachedWithOne),
-      });
-      await a.saw("leaseEnded", ({ name }) => name === "x");
-      expect(a.seen("leaseEnded", ({ name }) => name === "x")).toMatchObject([{ isHeld: false }]);
-      await a.saw("exited", ({ pid, reason }) => pid === process && reason.kind === "leaseLost");
+  // The paused server comes back, because it keeps its data. A killed one may have lost tokens, and would need two
+  // others to recover them.
+  test.concurrent("no lease is kept or granted while two of three lease servers are down (Redis: one stopped and one killed) (guarantees C3, C4)", async () => {
+    await loseMajority(onRedis, REDIS, ["SIGSTOP", "SIGKILL"]);
+  });
 
-      await Promise.all(
-        [a, b].map(async (worker) => {
-          await eventually(async () => (await worker.node.stats()).leases.reached === reach.reachedWithOne);
-          await expectRefusals(worker, reach);
-        }),
-      );
-      const waiting = b.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
-      await bringBack(first, signals[0]);
-      const again = await waiting;
-      // Each node reconnects on its own schedule.
-      await eventually(async () => (await a.node.stats()).leases.reached === reach.reachedWithTwo);
-      expect(await a.node.strictLookup("x", { timeoutMs: 10_000 })).toMatchObject({ pid: again.pid });
-      const { needed, reachedWithTwo: reached, servers } = reach;
-      expect((await b.node.stats()).leases).toMatchObject({ servers, reached, needed });
-      await stage.cluster.checkBugs();
-    },
-  );
+  // The first comes back with its data.
+  test.concurrent("no lease is kept or granted while two of three lease servers are down (JetStream: both killed) (guarantees C3, C4)", {
+    tags: "slow",
+  }, async () => {
+    await loseMajority(onJetstream, JETSTREAM, ["SIGKILL", "SIGKILL"]);
+  });
 });
+
+async function loseMajority(start: Start, reach: ServerCounts, signals: FaultSignals): Promise<void> {
+  await using stage = await start();
+  const [a, b] = stage.cluster.running;
+  const [, first, second] = stage.servers;
+  if (a === undefined || b === undefined || first === undefined || second === undefined)
+    throw new Error("there are two nodes and three servers");
+  const process = await a.node.spawn("idle");
+  await a.node.strictRegister("x", process);
+  first.signal(signals[0]);
+  second.signal(signals[1]);
+  // Lookups must fail even before the sessions expire and the outage is detected.
+  const atOnce = b.node.strictLookup("free", { timeoutMs: 400 });
+  await expect(atOnce).rejects.toMatchObject({
+    code: "NO_QUORUM",
+    reached: reachedBriefly(reach.reachedWithOne),
+  });
+  await a.saw("leaseEnded", ({ name }) => name === "x");
+  expect(a.seen("leaseEnded", ({ name }) => name === "x")).toMatchObject([{ isHeld: false }]);
+  await a.saw("exited", ({ pid, reason }) => pid === process && reason.kind === "leaseLost");
+
+  await Promise.all(
+    [a, b].map(async (worker) => {
+      await eventually(async () => (await worker.node.stats()).leases.reached === reach.reachedWithOne);
+      await expectRefusals(worker, reach);
+    }),
+  );
+  const waiting = b.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
+  await bringBack(first, signals[0]);
+  const again = await waiting;
+  // Each node reconnects on its own schedule.
+  await eventually(async () => (await a.node.stats()).leases.reached === reach.reachedWithTwo);
+  expect(await a.node.strictLookup("x", { timeoutMs: 10_000 })).toMatchObject({ pid: again.pid });
+  const { needed, reachedWithTwo: reached, servers } = reach;
+  expect((await b.node.stats()).leases).toMatchObject({ servers, reached, needed });
+  await stage.cluster.checkBugs();
+}
 
 async function bringBack(server: ServerProcess, from: FaultSignals[number]): Promise<void> {
   if (from === "SIGSTOP") server.signal("SIGCONT");

@@ -2,15 +2,20 @@ import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { needsOf, whyUnmet } from "../../../scripts/test-needs.ts";
-import { filesOf, staleEntries } from "../../../scripts/test-suites.ts";
+import { filesOf, isLeftOut, SLOW_TAG, staleEntries } from "../../../scripts/test-suites.ts";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { describeWith } from "../../support/optional.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 
-test("each test file is in exactly one suite, and no entry of a suite is stale", () => {
-  expect([...filesOf("quick"), ...filesOf("rest")].sort()).toEqual([...filesOf("all")].sort());
+test("each test is in exactly one suite, and no entry of a suite is stale", () => {
+  for (const tags of [[], [SLOW_TAG]]) {
+    const files = (["quick", "rest"] as const).flatMap((suite) =>
+      filesOf(suite).filter((file) => !isLeftOut(suite, file, tags)),
+    );
+    expect(files.sort()).toEqual([...filesOf("all")].sort());
+  }
   expect(staleEntries()).toEqual([]);
 });
 

@@ -61,7 +61,9 @@ test("the cluster overview lists an unresponsive hosting node without its object
   expect(type?.hosts).toMatchObject([{ node: a.id, active: null }]);
 });
 
-test("the cluster overview lists object types that were called but that no node hosts", async () => {
+test("the cluster overview lists object types that were called but that no node hosts", {
+  tags: "slow",
+}, async () => {
   const shells = new Shells("overview of missed types");
   const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
   const miss = async (type: string) => {

@@ -352,7 +352,7 @@ test("ready() ends at its timeout with the error of start, on abort, and when th
   expect(await cluster.until(stopped)).toBe("BUS_CLOSED");
 });
 
-test("reloads keep no old code in memory", async () => {
+test("reloads keep no old code in memory", { tags: "slow" }, async () => {
   const { cluster, node } = await setUp();
   const load = async (on: ClusterNode): Promise<WeakRef<object>> => {
     const code = () => undefined;

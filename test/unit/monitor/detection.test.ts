@@ -288,7 +288,9 @@ describe("missing heartbeats", () => {
     expect(slow.up).toEqual([alive.id]);
   });
 
-  test("a large cluster sends heartbeats less often, but detects a hung node just as fast", () => {
+  test("a large cluster sends heartbeats less often, but detects a hung node just as fast", {
+    tags: "slow",
+  }, () => {
     const { cluster, nodes } = settled(120);
     cluster.run(3_000);
     cluster.recorded.length = 0;

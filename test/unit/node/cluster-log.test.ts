@@ -51,7 +51,7 @@ test("ten clashes a minute are logged with their names", () =>
     expect(clashes).toEqual(expect.arrayContaining(lines));
   }));
 
-test("a backlog of clashes is decided, and ten resolver timeouts are logged", () =>
+test("a backlog of clashes is decided, and ten resolver timeouts are logged", { tags: "slow" }, () =>
   run(async (sim, [a, b, c], lines) => {
     sim.partition([a], [b, c]);
     await sim.sleep(15_000);
@@ -65,4 +65,5 @@ test("a backlog of clashes is decided, and ten resolver timeouts are logged", ()
     await sim.sleep(25_000);
     expect(a.stats().cluster).toMatchObject({ "tables.resolverTimeouts": 1_100, "tables.decisions": 0 });
     expect(lines.filter((line) => "resolverMs" in line)).toHaveLength(10);
-  }));
+  }),
+);

@@ -94,10 +94,10 @@ async function respond(subject: string, answer: (message: Msg) => unknown): Prom
   await client.flush();
 }
 
-describe.each([
-  ["nats", connect],
-  ["@nats-io/transport-node", connectV3],
-] as const)("the bridge with %s", (_name, open) => {
+describe("the bridge with nats", () => testBridge(connect));
+describe("the bridge with @nats-io/transport-node", { tags: "slow" }, () => testBridge(connectV3));
+
+function testBridge(open: typeof connect | typeof connectV3): void {
   async function start(
     options: { node?: Partial<NodeOptions>; limits?: BridgeLimits; user?: string; port?: number } = {},
   ) {
@@ -427,6 +427,7 @@ describe.each([
     ["bus", "app", "mute"],
   ])(
     "a feed is whole and repeats nothing if its reader's %s stalls, as %s and %s (guarantee B10)",
+    { tags: "slow" },
     async (part, user, standbyUser) => {
       await using proxy = await TcpProxy.start(server.port);
       const bus = natsBus({ servers: `127.0.0.1:${part === "bridge" ? server.port : proxy.port}` });
@@ -454,7 +455,7 @@ describe.each([
     },
   );
 
-  test("a feed needs one free subscription, on a standby too (guarantee B13)", async () => {
+  test("a feed needs one free subscription, on a standby too (guarantee B13)", { tags: "slow" }, async () => {
     await using small = await NatsServer.start({ config: "max_subscriptions: 1" });
     const { bridge, connection } = await start({ port: small.port });
     const alone = await bridge.feed("alone", "news", hold);
@@ -481,7 +482,7 @@ describe.each([
     await eventually(() => held.length === 1);
   });
 
-  test("a new node gets a whole feed after two readers froze (guarantee B10)", async () => {
+  test("a new node gets a whole feed after two readers froze (guarantee B10)", { tags: "slow" }, async () => {
     await using first = await TcpProxy.start(server.port);
     await using second = await TcpProxy.start(server.port);
     for (const proxy of [first, second, undefined]) {
@@ -498,7 +499,9 @@ describe.each([
     await eventually(() => held.length === 100);
   });
 
-  test("a node that starts in a split repeats nothing after an earlier takeover (guarantee B10)", async () => {
+  test("a node that starts in a split repeats nothing after an earlier takeover (guarantee B10)", {
+    tags: "slow",
+  }, async () => {
     await using proxy = await TcpProxy.start(server.port);
     await using otherSide = await NatsServer.start();
     const got: unknown[] = [];
@@ -521,7 +524,9 @@ describe.each([
     expect(got.filter((index) => index !== undefined).sort()).toEqual(range(100).sort());
   });
 
-  test("a reader that was blocked but not replaced loses nothing (guarantee B9)", async () => {
+  test("a reader that was blocked but not replaced loses nothing (guarantee B9)", {
+    tags: "slow",
+  }, async () => {
     const { bridge, connection } = await start({ limits: { pendingMessages: 10 } });
     const got: unknown[] = [];
     const intake = await bridge.feed("orders", "orders", (index) => got.push(index));
@@ -658,4 +663,4 @@ describe.each([
     expect(log).toEqual([expect.stringContaining("lost its connection")]);
     await expect(bridge.expose(Shop, { methods })).rejects.toMatchObject({ code: "BUS_CLOSED" });
   });
-});
+}

@@ -186,7 +186,9 @@ describe.concurrent("Socket.IO connection state recovery", () => {
 });
 
 describe.concurrent("a sender that does not answer", () => {
-  test("Socket.IO clients recover their sessions while an emitter is stalled, and later get its events once", async () => {
+  test("Socket.IO clients recover their sessions while an emitter is stalled, and later get its events once", {
+    tags: "slow",
+  }, async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
@@ -203,7 +205,9 @@ describe.concurrent("a sender that does not answer", () => {
     await fixture.expectComplete(moving, away);
   });
 
-  test("a delayed socketsLeave() disconnects only the recovered Socket.IO clients that it targets", async () => {
+  test("a delayed socketsLeave() disconnects only the recovered Socket.IO clients that it targets", {
+    tags: "slow",
+  }, async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
@@ -219,7 +223,9 @@ describe.concurrent("a sender that does not answer", () => {
     expect(statsOf(b).refusedRecoveries).toEqual({ events: 1 });
   });
 
-  test("a Socket.IO client that switched servers is disconnected if a dying emitter's event reached only its old server", async () => {
+  test("a Socket.IO client that switched servers is disconnected if a dying emitter's event reached only its old server", {
+    tags: "slow",
+  }, async () => {
     await using proxy = await TcpProxy.start(nats.port);
     await using fixture = new RecoveryFixture(nats.url, { failureDetection: { disconnectGraceMs: 200 } });
     const [a, b] = await fixture.pair();
@@ -237,7 +243,9 @@ describe.concurrent("a sender that does not answer", () => {
 });
 
 describe.concurrent("a deploy", () => {
-  test("a draining node's Socket.IO emits still reach clients that have moved to another server", async () => {
+  test("a draining node's Socket.IO emits still reach clients that have moved to another server", {
+    tags: "slow",
+  }, async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const [a, b] = await fixture.pair();
     const client = await fixture.client(a);
@@ -281,7 +289,7 @@ describe.concurrent("a deploy", () => {
     await fixture.expectComplete(client);
   });
 
-  test("replacing all Socket.IO servers loses no session", async () => {
+  test("replacing all Socket.IO servers loses no session", { tags: "slow" }, async () => {
     await using fixture = new RecoveryFixture(nats.url);
     const old = await fixture.pair();
     const clients = await Promise.all([...old, ...old].map((host) => fixture.client(host)));
@@ -345,7 +353,9 @@ describe.concurrent("recovery is refused", () => {
     expect(String(fixture.errors)).toContain("its data cannot be copied");
   });
 
-  test("Socket.IO recovery is refused for an expired session, which leaks nothing", async () => {
+  test("Socket.IO recovery is refused for an expired session, which leaks nothing", {
+    tags: "slow",
+  }, async () => {
     const server = { connectionStateRecovery: { maxDisconnectionDuration: 50 } };
     await using fixture = new RecoveryFixture(nats.url, {
       server: { ...server, pingInterval: 100, pingTimeout: 2_000 },

@@ -68,7 +68,9 @@ describe("HTTP session inboxes", () => {
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
-  test("an HTTP session's inbox handles the acknowledgement of about 300,000 events at once", () => {
+  test("an HTTP session's inbox handles the acknowledgement of about 300,000 events at once", {
+    tags: "slow",
+  }, () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);

@@ -232,7 +232,9 @@ test("no second lease log snapshot is scheduled while the first is still being w
   expect(dueAt(2_000, { isWritten: false })).toEqual([first, first + ENTRIES_PER_SNAPSHOT]);
 });
 
-test("a lease log snapshot is scheduled earlier when entries are large or the stream is small", () => {
+test("a lease log snapshot is scheduled earlier when entries are large or the stream is small", {
+  tags: "slow",
+}, () => {
   // A snapshot itself takes one position in the log.
   expect(dueAt(6, { bytes: BYTES_PER_SNAPSHOT / 2 })).toEqual([2, 5, 8]);
   expect(dueAt(1_000, { room: 65_536 }).length).toBeGreaterThan(dueAt(1_000).length + 2);

@@ -64,7 +64,7 @@ test("object stats report what a node hosts, and how its objects started and end
   }
 });
 
-test("object statistics count an object that moved to another node as ended", async () => {
+test("object statistics count an object that moved to another node as ended", { tags: "slow" }, async () => {
   const shells = new Shells("object stats of a move");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const hostOfA = a.host(Counter);

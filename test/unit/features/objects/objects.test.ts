@@ -43,7 +43,7 @@ test("a call that throws leaves the state as it was", async () => {
   expect(await shells.until(list.add("three"))).toBe(2);
 });
 
-test("objects move when their node drains, no call fails, and calls stay in order", async () => {
+test("objects move when their node drains, no call fails, and calls stay in order (guarantee O6)", async () => {
   const shells = new Shells("objects drain");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   for (const node of [a, b]) node.host(List);

@@ -103,7 +103,9 @@ describe("an outage", () => {
     expect(got).toEqual([0, 1, 2]);
   });
 
-  test("after a restart of the bus, messages wait until the other nodes have subscribed again", async () => {
+  test("after a restart of the bus, messages wait until the other nodes have subscribed again", {
+    tags: "slow",
+  }, async () => {
     const { shells, b, onA, onB, got, note } = await setUp("restart");
     for (const user of range(20_000)) onB.subscribe(`user:${user}`, note);
     await shells.until(b.settled());
@@ -115,7 +117,9 @@ describe("an outage", () => {
     expect(shells.network.subscriptions).toBeGreaterThan(20_000);
   });
 
-  test("messages wait for a node that takes longer to subscribe again than a silent node is waited for", async () => {
+  test("messages wait for a node that takes longer to subscribe again than a silent node is waited for", {
+    tags: "slow",
+  }, async () => {
     const shells = new Shells("slow renewal");
     // Each window of subscriptions takes a round trip to the bus.
     const b = await shells.start("b");

@@ -60,7 +60,7 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
     ["the old holder", 0],
     ["the new holder", 1],
     ["another node", 2],
-  ] as const)("N1: a move loses and reorders nothing from %s", (_, sender) =>
+  ] as const)("N1: a move loses and reorders nothing from %s", { tags: "slow" }, (_, sender) =>
     run(async (sim, nodes) => {
       const { handled, jobs } = await startJob(sim, nodes.slice(0, 2), { handleMs: 2 });
       const sent = traffic(sim, nodes[sender], 200, 3);
@@ -89,7 +89,7 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       expect(handled).toEqual(range(3));
     }));
 
-  test("N1: messages pass a successor whose start fails", () =>
+  test("N1: messages pass a successor whose start fails", { tags: "slow" }, () =>
     run(async (sim, [a, b, c]) => {
       const { handled } = await startJob(sim, [a]);
       let failures = 0;
@@ -102,9 +102,10 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       c.singleton("job", () => ({ handle: (message) => void handled.push(message) }), { strict });
       await sent;
       expect([handled, failures]).toEqual([range(100), 1]);
-    }));
+    }),
+  );
 
-  test("N1: a backlog may exceed the next holder's mailbox", () =>
+  test("N1: a backlog may exceed the next holder's mailbox", { tags: "slow" }, () =>
     run(
       async (sim, [a, b, c]) => {
         const { handled } = await startJob(sim, [a, b], { stopMs: 500, startMs: 500, handleMs: 1 });
@@ -112,9 +113,10 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
         expect(handled).toEqual(range(300));
       },
       { options: { limits: { mailbox: 20 } } },
-    ));
+    ),
+  );
 
-  test("N1: a full mailbox takes no time from stop", () =>
+  test("N1: a full mailbox takes no time from stop", { tags: "slow" }, () =>
     run(async (sim, [a, b, c]) => {
       const { handled } = await startJob(sim, [a, b], { stopMs: 7_000, handleMs: 100 });
       for (const index of range(60)) c.send(to, index);
@@ -123,7 +125,8 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       await a.drain({ deadlineMs: 10_000 });
       expect(sim.nowMs - beganMs).toBeLessThan(8_000);
       await sim.eventually(() => handled.length === 60);
-    }));
+    }),
+  );
 
   test("N1: a flushed send survives if its sender stops as the move begins", () =>
     run(async (sim, [a, b, c]) => {
@@ -138,7 +141,7 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       expect(handled).toEqual([0, 1]);
     }));
 
-  test("N1: a hanging peer does not block a move", () =>
+  test("N1: a hanging peer does not block a move", { tags: "slow" }, () =>
     run(
       async (sim, [a, b, c]) => {
         const { handled } = await startJob(sim, [a, b]);
@@ -147,7 +150,8 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
         expect(handled).toEqual(range(50));
       },
       { nodes: 4, seeds: 8 },
-    ));
+    ),
+  );
 
   test("a drain keeps the state for a successor that needs more than 5 s", () =>
     run(
@@ -165,7 +169,7 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       { seeds: 1, options: { failureDetection: { deadAfterMs: 20_000 } } },
     ));
 
-  test("N1: messages wait for the first retry of the only successor", () =>
+  test("N1: messages wait for the first retry of the only successor", { tags: "slow" }, () =>
     run(async (sim, [a, b, c]) => {
       const { handled } = await startJob(sim, [a]);
       let starts = 0;
@@ -174,18 +178,20 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       await sim.sleep(300);
       await Promise.all([traffic(sim, c, 50, 30), a.drain()]);
       expect(handled).toEqual(range(50));
-    }));
+    }),
+  );
 
-  test("the holder handles its mailbox if all candidates drain together", () =>
+  test("the holder handles its mailbox if all candidates drain together", { tags: "slow" }, () =>
     run(async (sim, [a, b, c]) => {
       const { handled } = await startJob(sim, [a, b], { handleMs: 20 });
       const sent = traffic(sim, c, 50, 0);
       await sim.sleep(100);
       await Promise.all([a.drain(), b.drain(), sent]);
       expect(handled).toEqual(range(50));
-    }));
+    }),
+  );
 
-  test("the last holder handles its mailbox, and later calls fail at once", () =>
+  test("the last holder handles its mailbox, and later calls fail at once", { tags: "slow" }, () =>
     run(async (sim, [a, b]) => {
       const { handled } = await startJob(sim, [a], { handleMs: 20 });
       const sent = traffic(sim, b, 50, 0);
@@ -193,7 +199,8 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       await Promise.all([a.drain(), sent, sim.sleep(2_000)]);
       expect(handled).toEqual(range(50));
       expect(await b.call(to, 1, { timeoutMs: 200 }).catch(codeOf)).toBe("NO_SUCH_NAME none");
-    }));
+    }),
+  );
 
   test("N3: flushed() waits for held sends, except in the stop callback that holds them up", () =>
     run(async (sim, [a, b, c]) => {
@@ -218,7 +225,7 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
       expect(handled.sort()).toEqual(["state from c", "state from stop"]);
     }));
 
-  test("held sends are limited in size and in time", () =>
+  test("held sends are limited in size and in time", { tags: "slow" }, () =>
     run(
       async (sim, [a, b, c]) => {
         const { jobs } = await startJob(sim, [a, b], { stopMs: 100_000 });
@@ -232,7 +239,8 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
         expect(c.stats().messages.undelivered).toBe(1);
       },
       { seeds: 1, options: { limits: { outboundBytes: 100_000 } } },
-    ));
+    ),
+  );
 
   test("N6: ready() waits for the next holder, and holder follows the job", () =>
     run(async (sim, nodes) => {

@@ -99,7 +99,9 @@ test.each<[string, LeaseReply, boolean]>([
   expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
 });
 
-test("unanswered releases do not close a lease session that still holds another lease", () => {
+test("unanswered releases do not close a lease session that still holds another lease", {
+  tags: "slow",
+}, () => {
   const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

@@ -63,7 +63,9 @@ test("the error of a nested call lists each call in the chain once", async () =>
   expect((await failure(a.call({ name: "stuck" }, 0))).message).toMatch(/^call\(\) to "stuck" timed out/);
 });
 
-test("errors of calls, object calls and registrations include the caller's stack frame", async () => {
+test("errors of calls, object calls and registrations include the caller's stack frame", {
+  tags: "slow",
+}, async () => {
   const { a, failure, shells } = await start();
   const requests = [
     () => a.call({ name: "orders" }, 0),

@@ -69,6 +69,7 @@ async function withDistantServer(seed: string) {
 
 test.each(["stops", "is killed"])(
   "a node's start is not delayed by a peer that leaves during it (the peer %s)",
+  { tags: "slow" },
   async (how) => {
     for (let afterMs = 100; afterMs <= 600; afterMs += 50) {
       const { begin, shells } = await withDistantServer(`${how} ${afterMs}`);
@@ -87,6 +88,7 @@ test.each(["stops", "is killed"])(
 
 test.each([550, 600, 650])(
   "a crash-looping node, killed %i ms after each launch, does not block another node's start",
+  { tags: "slow" },
   async (lifeMs) => {
     await simulate({
       seed: "1",

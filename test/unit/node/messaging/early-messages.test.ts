@@ -46,6 +46,7 @@ describe("early messages", () => {
 
   test.each([0, 1, 1_000])(
     "messages buffered during a handshake use bounded memory (%i-byte messages)",
+    { tags: "slow" },
     (bytes) => {
       const fixture = new EarlyMessagesFixture();
       const offered = 200_000;

@@ -56,14 +56,18 @@ describe("eviction order", () => {
       "a group membership in another namespace",
       async (node: ClusterNode, pid: Pid) => (await node.scope("other")).groups.join("g", pid),
     ],
-  ])("an object that holds %s is not evicted while other objects can be", async (_what, hold) => {
-    const { Doc, node, open, shells, stopped } = await setUp(hold);
-    for (const key of upTo(5)) await open(key);
-    await shells.until(Promise.all(upTo(60).map((key) => node.object(Doc, key).edit())));
-    for (const key of upTo(60)) await shells.until(node.object(Doc, key).edit());
-    expect(node.stats().objects.evictions).toBeGreaterThan(80);
-    expect(stopped).toEqual([]);
-  });
+  ])(
+    "an object that holds %s is not evicted while other objects can be",
+    { tags: "slow" },
+    async (_what, hold) => {
+      const { Doc, node, open, shells, stopped } = await setUp(hold);
+      for (const key of upTo(5)) await open(key);
+      await shells.until(Promise.all(upTo(60).map((key) => node.object(Doc, key).edit())));
+      for (const key of upTo(60)) await shells.until(node.object(Doc, key).edit());
+      expect(node.stats().objects.evictions).toBeGreaterThan(80);
+      expect(stopped).toEqual([]);
+    },
+  );
 
   test("objects that hold registered names or group memberships are evicted from memory last", async () => {
     const { node, open, stopped, warnings } = await setUp(join);
@@ -96,6 +100,7 @@ describe("eviction order", () => {
 
 test.each(["self", "node"])(
   "an evicted object's onStop hook can call other objects through %s.object()",
+  { tags: "slow" },
   async (via) => {
     const { node, shells, store } = await start();
     const results: unknown[] = [];
@@ -148,49 +153,53 @@ describe("eviction", () => {
     ["on other nodes at their memory limit", 3, afterAwaits],
     ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
     ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
-  ])("an evicted object's onStop can call a same-type object %s", async (_how, hosts, report) => {
-    const { node, shells, store } = await start();
-    const nodes = [node];
-    for (const name of upTo(hosts - 1))
-      nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
-    const results: unknown[] = [];
-    const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
-    const define = (host: ClusterNode) => {
-      const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
-        host.object(Folder, `${prefix} of ${key}`);
-      const Folder = defineObject("folder", {
-        state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
-        calls: {
-          add: (self) => ++self.state.count,
-          forward: (self): Promise<number> => parentOf(self, "parent").add(),
-        },
-        async onStart(self): Promise<void> {
-          if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
-        },
-        async onStop(self): Promise<void> {
-          if (!isLeaf(self.key)) return;
-          const reported = report({
-            self,
-            parent: (prefix) => parentOf(self, prefix),
-            viaSelf: () => self.object(Folder, `parent of ${self.key}`),
-            sleep: () => pause(shells.clock, 20),
-          });
-          results.push(await reported.then(undefined, (error) => error.code));
-        },
-      });
-      return Folder;
-    };
-    for (const host of nodes) host.host(define(host), { store });
-    await shells.run(1_000);
-    const Folder = define(node);
-    for (const round of upTo(4)) {
-      const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
-      await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
-      await shells.run(6_000);
-    }
-    expect(results.length).toBeGreaterThan(25 * hosts);
-    expect(new Set(results)).toEqual(new Set([1]));
-  });
+  ])(
+    "an evicted object's onStop can call a same-type object %s",
+    { tags: "slow" },
+    async (_how, hosts, report) => {
+      const { node, shells, store } = await start();
+      const nodes = [node];
+      for (const name of upTo(hosts - 1))
+        nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
+      const results: unknown[] = [];
+      const isLeaf = (key: unknown): boolean => !`${key}`.includes("parent");
+      const define = (host: ClusterNode) => {
+        const parentOf = ({ key }: Self<unknown>, prefix: string): Parent =>
+          host.object(Folder, `${prefix} of ${key}`);
+        const Folder = defineObject("folder", {
+          state: (key) => ({ page: isLeaf(key) ? PAGE : "", count: 0 }),
+          calls: {
+            add: (self) => ++self.state.count,
+            forward: (self): Promise<number> => parentOf(self, "parent").add(),
+          },
+          async onStart(self): Promise<void> {
+            if (`${self.key}`.startsWith("eager")) await parentOf(self, "parent").add();
+          },
+          async onStop(self): Promise<void> {
+            if (!isLeaf(self.key)) return;
+            const reported = report({
+              self,
+              parent: (prefix) => parentOf(self, prefix),
+              viaSelf: () => self.object(Folder, `parent of ${self.key}`),
+              sleep: () => pause(shells.clock, 20),
+            });
+            results.push(await reported.then(undefined, (error) => error.code));
+          },
+        });
+        return Folder;
+      };
+      for (const host of nodes) host.host(define(host), { store });
+      await shells.run(1_000);
+      const Folder = define(node);
+      for (const round of upTo(4)) {
+        const keys = upTo(12 * hosts).map((key) => `${round} ${key}`);
+        await shells.until(Promise.all(keys.map((key) => node.object(Folder, key).add())));
+        await shells.run(6_000);
+      }
+      expect(results.length).toBeGreaterThan(25 * hosts);
+      expect(new Set(results)).toEqual(new Set([1]));
+    },
+  );
 });
 
 test("background work started by a stop hook cannot use the memory reserved for stopping objects", async () => {

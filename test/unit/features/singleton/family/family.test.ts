@@ -90,7 +90,7 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
       expect([feeds.counts([a, b, c]), feeds.runs.length]).toEqual([[4, 4, 4], 20]);
     }));
 
-  test("J6: a rolling deploy moves each job once, with its state and its calls", () =>
+  test("J6: a rolling deploy moves each job once, with its state and its calls", { tags: "slow" }, () =>
     run(
       async (sim, nodes) => {
         const feeds = new Feeds({ strict });
@@ -112,9 +112,10 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
         expect(feeds.runs).toHaveLength(26);
       },
       { seeds: 3 },
-    ));
+    ),
+  );
 
-  test("J6: two nodes that drain together hand all states to the third", () =>
+  test("J6: two nodes that drain together hand all states to the third", { tags: "slow" }, () =>
     run(
       async (sim, [a, b, c]) => {
         const feeds = new Feeds({ strict });
@@ -125,7 +126,8 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
         expect(feeds.runs.slice(12).filter(({ handed }) => handed === undefined)).toEqual([]);
       },
       { seeds: 5 },
-    ));
+    ),
+  );
 
   test("J6: a job keeps its state if the target of its move drains", () =>
     run(async (sim, [a, b]) => {
@@ -163,7 +165,7 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
       expect(feeds.counts([a, b, c])).toEqual([4, 4, 4]);
     }));
 
-  test("J8: a key that never starts is tried on all nodes, and holds up no other", () =>
+  test("J8: a key that never starts is tried on all nodes, and holds up no other", { tags: "slow" }, () =>
     run(async (sim, [a, b, c]) => {
       const feeds = new Feeds({ strict });
       const tries: string[] = [];
@@ -174,18 +176,23 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
       await sim.sleep(60_000);
       expect([feeds.counts([a, b, c]), feeds.runs.length, new Set(tries).size]).toEqual([[4, 4, 4], 20, 3]);
       expect(tries.length).toBeLessThan(10);
-    }));
+    }),
+  );
 
-  test("J8: a node on which nothing starts rarely interrupts a job, and loses no state", () =>
-    run(async (sim, [a, b]) => {
-      const feeds = new Feeds({ strict });
-      feeds.breaks = (node) => node === b.name;
-      await feeds.joinAll([a]);
-      feeds.join(b);
-      await sim.sleep(150_000);
-      expect(feeds.counts([a, b])).toEqual([12, 0]);
-      expect(feeds.runs.slice(12).map(({ handed }) => handed)).toEqual([0, 0]);
-    }));
+  test(
+    "J8: a node on which nothing starts rarely interrupts a job, and loses no state",
+    { tags: "slow" },
+    () =>
+      run(async (sim, [a, b]) => {
+        const feeds = new Feeds({ strict });
+        feeds.breaks = (node) => node === b.name;
+        await feeds.joinAll([a]);
+        feeds.join(b);
+        await sim.sleep(150_000);
+        expect(feeds.counts([a, b])).toEqual([12, 0]);
+        expect(feeds.runs.slice(12).map(({ handed }) => handed)).toEqual([0, 0]);
+      }),
+  );
 
   test("J9: fail() restarts a job, and quick repeats back off", () =>
     run(async (sim, [a]) => {
@@ -226,7 +233,7 @@ test("J5: strict jobs leave a node that has lost only its lease servers", () =>
     expect(feeds.counts([a, b, c])).toEqual([0, 6, 6]);
   }));
 
-test("J6: a drain stops only some of many jobs at a time", () =>
+test("J6: a drain stops only some of many jobs at a time", { tags: "slow" }, () =>
   run(async (_, [a, b]) => {
     let [running, fewest] = [0, 100];
     const start = () => {
@@ -236,7 +243,8 @@ test("J6: a drain stops only some of many jobs at a time", () =>
     for (const node of [a, b]) await node.singletons("feed", start, { keys: keysUpTo(100) }).refresh();
     await a.drain();
     expect(fewest).toBe(100 - 32);
-  }));
+  }),
+);
 
 test("J6: a short drain hands its states over although the planner hangs", () =>
   run(async (sim, [a, b, c]) => {

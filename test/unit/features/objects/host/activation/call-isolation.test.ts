@@ -3,7 +3,7 @@ import { defineObject, objectNamed } from "../../../../../../src/features/object
 import { pause } from "../../../../../../src/kernel/time/clock.ts";
 import { failureOf, startCluster } from "../../cluster.ts";
 
-test("thousands of calls queued behind a slow call all run", async () => {
+test("thousands of calls queued behind a slow call all run", { tags: "slow" }, async () => {
   const { nodes, shells } = await startCluster("deep line", "a");
   const [a] = nodes;
   const Counter = defineObject("counter", {

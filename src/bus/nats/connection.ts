@@ -24,6 +24,8 @@ import { ProbeTable } from "./probe-table.ts";
 
 /** A server may refuse something ten times a second for each peer. The same warning is logged once in this time. */
 const WARNING_SILENCE_MS = 60_000;
+/** At most this many different warnings pass in that time. Those that quote a subject can all differ. */
+const MAX_WARNINGS = 50;
 
 /**
  * How long close() waits for the server to accept pending data. That takes one round trip, but a hung server must not block
@@ -81,6 +83,7 @@ export class NatsBusConnection implements BusConnection {
   readonly #queries = new ProbeTable();
   readonly #flushes = new Set<(error: Error) => void>();
   readonly #warnings = new WarningFilter(WARNING_SILENCE_MS);
+  readonly #allWarnings = new WarningFilter(WARNING_SILENCE_MS, MAX_WARNINGS);
   /** Callbacks that wait for a reconnect. */
   #connectWaiters: (() => void)[] = [];
   #cancelRecheck: Cancel = () => undefined;
@@ -484,7 +487,8 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #warn(message: string): void {
-    if (this.#ended || !this.#warnings.allows(message, this.#options.clock.now().monotonicMs)) return;
+    const nowMs = this.#options.clock.now().monotonicMs;
+    if (this.#ended || !this.#warnings.allows(message, nowMs) || !this.#allWarnings.allows("", nowMs)) return;
     this.#options.onStatus({ kind: "warning", message });
   }
 }

@@ -1,8 +1,8 @@
-import { evictOldest } from "../collections/evict-oldest.ts";
 import type { TracePosition } from "../telemetry/span-context.ts";
 import { type Clock, monotonicNow } from "../time/clock.ts";
 import { looseFields } from "../validation/unknown-fields.ts";
 import type { TracingLogger } from "./logger.ts";
+import { WarningFilter } from "./warning-filter.ts";
 
 /** The lines of each kind are counted for this long. */
 const LOG_INTERVAL_MS = 60_000;
@@ -16,14 +16,12 @@ const MAX_KINDS = 10_000;
 export class LogLimiter {
   readonly #logger: TracingLogger;
   readonly #clock: Clock;
-  readonly #maxLines: number;
-  /** When the interval of each kind of warning began, and how often it has occurred since then. */
-  readonly #intervals = new Map<string, { atMs: number; count: number }>();
+  readonly #filter: WarningFilter;
 
   constructor(logger: TracingLogger, clock: Clock, maxLines = 1) {
     this.#logger = logger;
     this.#clock = clock;
-    this.#maxLines = maxLines;
+    this.#filter = new WarningFilter(LOG_INTERVAL_MS, maxLines, MAX_KINDS);
   }
 
   /** @param message a constant string. Together with `details.object` and `details.event`, it identifies the kind of warning */
@@ -42,19 +40,13 @@ export class LogLimiter {
   }
 
   #log(level: "info" | "warn" | "error", details: object, message: string, trace?: TracePosition): void {
-    const nowMs = monotonicNow(this.#clock);
     const { event, object = "" } = looseFields<"event" | "object">(details);
     const kind = `${object} ${typeof event === "string" ? event : ""} ${message}`;
-    const last = this.#intervals.get(kind);
-    if (last !== undefined && nowMs - last.atMs < LOG_INTERVAL_MS) {
-      last.count += 1;
-      if (last.count <= this.#maxLines) this.#logger[level](details, message, trace);
-      return;
-    }
-    this.#intervals.set(kind, { atMs: nowMs, count: 1 });
-    evictOldest(this.#intervals, MAX_KINDS);
+    const admitted = this.#filter.admit(kind, monotonicNow(this.#clock));
+    if (admitted === undefined) return;
+    const { suppressed } = admitted;
     this.#logger[level](
-      last === undefined ? details : { ...details, sinceLast: Math.max(0, last.count - this.#maxLines) + 1 },
+      suppressed === undefined ? details : { ...details, sinceLast: suppressed + 1 },
       message,
       trace,
     );

@@ -1,37 +1,47 @@
 import { evictOldest } from "../collections/evict-oldest.ts";
 
-/** How many different warnings are remembered. Warnings that contain numbers or names can be many. */
-const MAX_WARNINGS = 50;
+/** How many kinds of warnings are remembered by default. Warnings that contain numbers or names can be many. */
+const MAX_KINDS = 50;
 
-/** Keeps repeated warnings from filling the log. */
+/** Limits how often each kind of warning is logged. */
 export class WarningFilter {
-  readonly #silenceMs: number;
-  /** When each warning was logged, oldest first. */
-  readonly #loggedAtMs = new Map<string, number>();
+  readonly #intervalMs: number;
+  readonly #maxLines: number;
+  readonly #maxKinds: number;
+  /** When the interval of each kind began, and how often the warning has occurred since then. */
+  readonly #intervals = new Map<string, { readonly atMs: number; count: number }>();
 
-  /**
-   * @param silenceMs how long a warning is not repeated. At most 50 different ones pass in that time. Without it, a warning is not
-   *   repeated until `clear`, or until 50 others have passed
-   */
-  constructor(silenceMs = Number.POSITIVE_INFINITY) {
-    this.#silenceMs = silenceMs;
+  /** @param intervalMs each kind passes `maxLines` times in this time. By default, the interval lasts until `clear` */
+  constructor(intervalMs = Number.POSITIVE_INFINITY, maxLines = 1, maxKinds = MAX_KINDS) {
+    this.#intervalMs = intervalMs;
+    this.#maxLines = maxLines;
+    this.#maxKinds = maxKinds;
   }
 
-  /** Returns whether to log the warning now. */
-  allows(message: string, nowMs = 0): boolean {
-    const logged = this.#loggedAtMs;
-    for (const [earlier, atMs] of logged) {
-      if (nowMs - atMs < this.#silenceMs) break;
-      logged.delete(earlier);
+  get isEmpty(): boolean {
+    return this.#intervals.size === 0;
+  }
+
+  /**
+   * Counts a warning, and returns undefined if it must not be logged. The first of a later interval gets `suppressed`: how many
+   * were not logged before it.
+   */
+  admit(kind: string, nowMs = 0): { readonly suppressed?: number } | undefined {
+    const last = this.#intervals.get(kind);
+    if (last !== undefined && nowMs - last.atMs < this.#intervalMs) {
+      last.count += 1;
+      return last.count <= this.#maxLines ? {} : undefined;
     }
-    if (logged.has(message)) return false;
-    if (logged.size >= MAX_WARNINGS && Number.isFinite(this.#silenceMs)) return false;
-    logged.set(message, nowMs);
-    evictOldest(logged, MAX_WARNINGS);
-    return true;
+    this.#intervals.set(kind, { atMs: nowMs, count: 1 });
+    evictOldest(this.#intervals, this.#maxKinds);
+    return last === undefined ? {} : { suppressed: Math.max(0, last.count - this.#maxLines) };
+  }
+
+  allows(kind: string, nowMs = 0): boolean {
+    return this.admit(kind, nowMs) !== undefined;
   }
 
   clear(): void {
-    this.#loggedAtMs.clear();
+    this.#intervals.clear();
   }
 }

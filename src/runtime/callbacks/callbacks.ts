@@ -1,6 +1,7 @@
 import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import type { TracingLogger } from "../../kernel/logging/logger.ts";
+import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
 import { spanOf } from "../../kernel/telemetry/span-context.ts";
 import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
@@ -13,7 +14,7 @@ const CHECK_EVERY_MS = 100;
 /** A blocked caller is sent the reason this long before its timeout, so that the reason arrives in time. */
 const EXPLAIN_AHEAD_MS = 600;
 /** The maximum number of warnings per callback name and time window. The next warning reports how many were suppressed. */
-const WARNINGS = { count: 10, windowMs: 60_000 } as const;
+const WARNINGS = { count: 10, windowMs: 60_000, names: 10_000 } as const;
 
 /** A call that waits for a callback. */
 export interface BlockedCall extends CallDeadline {
@@ -64,7 +65,7 @@ export class Callbacks {
   readonly #pending = new LinkedList<PendingCallback>();
   /** The oldest slow callback of each site that can block calls, as of the last check. */
   readonly #blocking = new Map<CallbackSite, PendingCallback>();
-  readonly #warnings = new Map<string, { sinceMs: number; given: number; suppressed: number }>();
+  readonly #warnings = new WarningFilter(WARNINGS.windowMs, WARNINGS.count, WARNINGS.names);
 
   constructor(clock: Clock, deadlines: Deadlines, logger: TracingLogger, slowMs: number, runQueue: RunQueue) {
     this.#runQueue = runQueue;
@@ -149,16 +150,10 @@ export class Callbacks {
   #warn({ promise, sinceMs, site }: PendingCallback, nowMs: number): void {
     const name = site.describe();
     const { callback, details } = name;
-    const window = this.#warnings.get(callback) ?? { sinceMs: nowMs, given: 0, suppressed: 0 };
-    this.#warnings.set(callback, window);
-    if (nowMs - window.sinceMs >= WARNINGS.windowMs) Object.assign(window, { sinceMs: nowMs, given: 0 });
-    if (window.given >= WARNINGS.count) {
-      window.suppressed += 1;
-      return;
-    }
+    const admitted = this.#warnings.admit(callback, nowMs);
+    if (admitted === undefined) return;
     const ageMs = Math.round(nowMs - sinceMs);
-    const { suppressed } = window;
-    Object.assign(window, { given: window.given + 1, suppressed: 0 });
+    const { suppressed = 0 } = admitted;
     this.#logger.warn(
       { callback, ...details, ageMs, ...(suppressed > 0 && { suppressed }) },
       `${stillRunningMessage(name, ageMs)} Check what it awaits.`,

@@ -1,4 +1,5 @@
 import { messageOf } from "../../../kernel/errors/errors.ts";
+import { WarningFilter } from "../../../kernel/logging/warning-filter.ts";
 import type { Cancel } from "../../../kernel/time/clock.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../../lease/link.ts";
 import type { LeaseReply, LeaseRequest } from "../../../lease/requests.ts";
@@ -67,7 +68,7 @@ export class RedisLink {
   readonly #redial: ReconnectBackoff;
   #requestCount = 0;
   /** Prevents the same warning from being repeated at each reconnect attempt. */
-  #lastWarning = "";
+  readonly #warnings = new WarningFilter();
   /** Warnings from the last check of a usable server. Each is reported once for as long as its cause persists. */
   #knownWarnings: readonly string[] = [];
   #cancelCheck: Cancel = () => undefined;
@@ -149,7 +150,7 @@ export class RedisLink {
     if (greeting.kind === "ready") {
       const same = this.#handlers.sameAs(greeting.process);
       if (same === undefined) {
-        this.#lastWarning = "";
+        this.#warnings.clear();
         this.#warnOfChanges(greeting.warnings);
         this.#adopt(connection);
         return;
@@ -173,7 +174,7 @@ export class RedisLink {
     if (this.#open?.connection !== connection) return;
     if (seen.kind === "ready") {
       // Allow a request error to be reported again if it persists.
-      this.#lastWarning = "";
+      this.#warnings.clear();
       this.#warnOfChanges(seen.warnings);
       this.#scheduleCheck(connection);
     } else {
@@ -202,7 +203,7 @@ export class RedisLink {
       this.#handlers.onDisconnected();
       return;
     }
-    if (this.#lastWarning === "") this.#warn(`Cannot connect, and will keep trying: ${reason}`);
+    if (this.#warnings.isEmpty) this.#warn(`Cannot connect, and will keep trying: ${reason}`);
     this.#handlers.onConnectFailed();
   }
 
@@ -261,9 +262,7 @@ export class RedisLink {
   }
 
   #warn(message: string): void {
-    if (message === this.#lastWarning) return;
-    this.#lastWarning = message;
-    this.#emitWarning(message);
+    if (this.#warnings.allows(message)) this.#emitWarning(message);
   }
 
   #emitWarning(message: string): void {

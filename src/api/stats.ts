@@ -4,7 +4,7 @@ import type { Services } from "../features/services/services.ts";
 import type { ServiceStats } from "../features/services/types.ts";
 import type { NodeParts } from "../node/assemble-node.ts";
 import { type LeaseStats, NO_LEASES } from "../node/strict/stats.ts";
-import type { MessageCounts } from "../runtime/telemetry/counts.ts";
+import type { DiscardCounts, MessageCounts } from "../runtime/telemetry/counts.ts";
 import type { CallStats } from "../runtime/telemetry/metrics.ts";
 import type { DropCause } from "../wire/frame-gate.ts";
 
@@ -19,6 +19,8 @@ export interface NodeStats {
     readonly dropped: Readonly<Record<DropCause, number>>;
   };
   readonly messages: Readonly<MessageCounts>;
+  /** Accepted one-way messages that this node has discarded, by reason. `node.stats()` always has this field. */
+  readonly discarded?: Readonly<DiscardCounts>;
   /** The calls that this node has made to processes, objects and services, with the codes of the errors that their callers got. */
   readonly calls: { readonly process: CallStats; readonly object: CallStats; readonly service: CallStats };
   readonly outbound: {
@@ -79,6 +81,7 @@ export function statsOf(parts: NodeParts, objects: Objects, services: Services):
       dropped: { ...counts.dropped },
     },
     messages: { ...counts.messages },
+    discarded: { ...counts.discarded },
     calls: {
       process: core.outgoing.process.snapshot(),
       object: core.outgoing.object.snapshot(),

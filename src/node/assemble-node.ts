@@ -26,6 +26,7 @@ import { Deadlines } from "../runtime/scheduling/deadlines.ts";
 import { RunQueue } from "../runtime/scheduling/run-queue.ts";
 import { StageScheduler } from "../runtime/scheduling/stage-scheduler.ts";
 import { Counts } from "../runtime/telemetry/counts.ts";
+import { createDiscard, type Discard } from "../runtime/telemetry/discards.ts";
 import { OutgoingCalls } from "../runtime/telemetry/metrics.ts";
 import { Tracer } from "../runtime/telemetry/tracer.ts";
 import { DrainDeadline } from "../runtime/waiting/drain-deadline.ts";
@@ -220,6 +221,7 @@ function makeCore(
   const logger = safeLogger(settings.logger);
   const log = new LogLimiter(logger, clock);
   const counts = new Counts();
+  const discard = createDiscard(counts, log);
   const observers = makeObservers(deps, log);
   const subjects = new Subjects(settings.cluster, id);
   const memory = makeNodeMemory(settings, deps.memory, clock);
@@ -243,7 +245,7 @@ function makeCore(
     ...peerCallbacks(machine, failureDetection.suspectAfterMs),
     onPending: () => scheduler.schedule(FLUSH),
     machineDriver,
-    ...dropListeners(deps, counts, log),
+    ...dropListeners(deps, counts, log, discard),
     onCallDropped: (to, dropped, error) => failUnsent(core, to, dropped, error),
   });
   const { runQueue, scheduler } = makeScheduler(clock, outbox, machineDriver);
@@ -253,6 +255,7 @@ function makeCore(
       callbacks,
       clock,
       counts,
+      discard,
       deadlines,
       memory,
       log,
@@ -288,6 +291,7 @@ function makeCore(
       limitErrors,
     },
     ...observers,
+    discard,
     memory,
     ...{ failures: new Failures(clock, logger), lostNodes: new LostNodes(clock) },
     ...{ drainDeadline: new DrainDeadline(clock, deadlines), roundTrips: new RoundTrips(clock, machine) },
@@ -368,6 +372,7 @@ function dropListeners(
   { connection, settings }: NodeDependencies,
   { messages: counts }: Counts,
   log: LogLimiter,
+  discard: Discard,
 ): Pick<OutboxOptions, "onStateDropped" | "onUserDropped" | "onSkipped"> {
   const { outboundBytes } = settings.limits;
   return {
@@ -377,13 +382,14 @@ function dropListeners(
       if (why === "large") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE);
       if (why === "largeForOld") log.warn({ maxPayload: connection.maxPayload }, STATE_TOO_LARGE_FOR_OLD);
     },
-    onSkipped(node) {
-      counts.undelivered += 1;
-      log.warn({ node, outboundBytes }, SLOW_RECEIVER);
-    },
-    onUserDropped(messages, why) {
-      counts.undelivered += messages;
-      if (why === "large") log.warn({ maxPayload: connection.maxPayload }, MESSAGES_TOO_LARGE);
+    onSkipped: (node) => discard("limit", 1, { details: { node, outboundBytes }, message: SLOW_RECEIVER }),
+    onUserDropped(messages, why, sends) {
+      // The others are calls and replies, whose callers get an error.
+      counts.undelivered += messages - sends;
+      const details = { maxPayload: connection.maxPayload };
+      if (why !== "large") discard(why === "gone" ? "nodeDown" : "stopped", sends);
+      else if (sends > 0) discard("limit", sends, { details, message: MESSAGES_TOO_LARGE });
+      else log.warn(details, MESSAGES_TOO_LARGE);
     },
   };
 }
@@ -407,12 +413,7 @@ function makeInbox(
   log: LogLimiter,
 ): Inbox {
   const { counts, message, outbox } = core;
-  const early = new EarlyMessages({
-    deadlines,
-    onDropped: (segments) => {
-      counts.messages.tooEarly += segments;
-    },
-  });
+  const early = new EarlyMessages({ deadlines, onDropped: (segments) => core.discard("tooEarly", segments) });
   const onReplyDropped: ReplyChannel["onReplyDropped"] = (error, trace) => {
     counts.messages.repliesDropped += 1;
     log.warn({ error }, "An answer to a call was dropped.", trace);

@@ -15,7 +15,8 @@ import type { ProcessTable } from "../runtime/processes/process-table.ts";
 import type { ProcessHost } from "../runtime/processes/process-types.ts";
 import { Deadline, type Deadlines } from "../runtime/scheduling/deadlines.ts";
 import type { RunQueue } from "../runtime/scheduling/run-queue.ts";
-import type { Counts } from "../runtime/telemetry/counts.ts";
+import type { Counts, DiscardReason } from "../runtime/telemetry/counts.ts";
+import type { Discard } from "../runtime/telemetry/discards.ts";
 import type { Tracer } from "../runtime/telemetry/tracer.ts";
 import type { Handler } from "../runtime/types.ts";
 import { exitReason } from "../wire/reason.ts";
@@ -27,6 +28,7 @@ interface NodeProcessHostOptions {
   readonly callbacks: Callbacks;
   readonly clock: Clock;
   readonly counts: Counts;
+  readonly discard: Discard;
   readonly deadlines: Deadlines;
   readonly memory: NodeMemory;
   readonly log: LogLimiter;
@@ -66,7 +68,10 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
   ended(process: LocalProcess, reason: ExitReason): void {
     const { machineDriver } = this.#options;
     this.#options.processes().remove(process);
-    process.end(reason);
+    process.end(
+      reason,
+      reason.kind === "nameClash" || reason.kind === "leaseLost" ? "receiverEnded" : "noReceiver",
+    );
     // Remove the process's names and memberships locally first. Only then is its own code notified of the exit.
     machineDriver.feed({ kind: "exited", pid: process.pid, reason });
     this.#options.leases()?.processExited(process.pid);
@@ -82,8 +87,10 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.log.warn({ pid: process.pid, error }, "A handler threw an error.", spanOf(delivery));
   }
 
-  undelivered(messages: number): void {
-    this.#options.counts.messages.undelivered += messages;
+  undelivered(messages: number, reason: DiscardReason, { isInternal, pid, settings }: LocalProcess): void {
+    // The features that own these processes report what their users lose.
+    const isOwn = isInternal || settings.isPrivate === true;
+    this.#options.discard(isOwn ? "noReceiver" : reason, messages, { details: { pid } });
   }
 
   refused(process: LocalProcess, delivery: Delivery): void {
@@ -107,15 +114,18 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     process: LocalProcess,
     limit: string,
     allowed: number,
-    { trace }: Delivery,
+    delivery: Delivery,
     isBehindAsync: boolean,
   ): void {
-    this.#options.counts.messages.mailboxFull += 1;
-    this.#options.log.warn(
-      { pid: process.pid, limit, allowed },
-      `A mailbox is full. New messages for it are dropped until its handler catches up.${hintFor(isBehindAsync)}`,
-      this.#options.tracer?.at(trace?.context),
-    );
+    const { counts, discard, log, tracer } = this.#options;
+    const details = { pid: process.pid, limit, allowed };
+    const message = `A mailbox is full. New messages for it are dropped until its handler catches up.${hintFor(isBehindAsync)}`;
+    const trace = tracer?.at(delivery.trace?.context);
+    if (delivery.reply === undefined) discard("mailboxFull", 1, { details, message, trace });
+    else {
+      counts.messages.mailboxFull += 1;
+      log.warn(details, message, trace);
+    }
   }
 
   beforeHandler(): void {

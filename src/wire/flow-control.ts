@@ -114,6 +114,12 @@ export class FlowControl {
     return this.#backlogged.size === 0;
   }
 
+  /** True if one-way messages are queued. */
+  get hasSends(): boolean {
+    for (const peer of this.#backlogged) for (const { frame } of peer) if (frame.sends > 0) return true;
+    return false;
+  }
+
   /** How long the oldest unanswered ping to the bus has waited. */
   get lagMs(): number {
     return this.#port.bus.waitedMs;
@@ -212,22 +218,19 @@ export class FlowControl {
     this.#audiences.clear();
   }
 
-  /**
-   * Drops the queue of a node that is down.
-   * @returns the number of user messages dropped
-   */
-  forget(node: NodeId): number {
+  /** Drops the queue of a node that is down, and returns its frames. */
+  forget(node: NodeId): readonly OutgoingFrame[] {
     const peer = this.#peers.get(node);
     this.#peers.delete(node);
     this.#audiences.clear();
-    let messages = 0;
-    if (peer === undefined) return messages;
+    const frames: OutgoingFrame[] = [];
+    if (peer === undefined) return frames;
     for (let entry = peer.first; entry !== undefined; entry = peer.first) {
-      messages += entry.frame.userMessages;
+      frames.push(entry.frame);
       this.#shift(peer, entry);
     }
     this.#wakeWaiters();
-    return messages;
+    return frames;
   }
 
   /**
@@ -251,13 +254,13 @@ export class FlowControl {
 
   /**
    * Sends all queued frames at once because the node is stopping. Frames for stalled peers go last, since they may block the
-   * server.
+   * server. Returns the frames that are left because the bus is disconnected.
    */
-  close(): void {
+  close(): ReadonlySet<OutgoingFrame> {
     this.#sendRoundRobin((peer) => !this.#isStalled(peer));
     this.#sendRoundRobin(() => true);
-    for (const node of [...this.#peers.keys()]) this.forget(node);
     this.#timer?.();
+    return new Set([...this.#peers.keys()].flatMap((node) => this.forget(node)));
   }
 
   #broadcast(frame: OutgoingFrame, scope: string | undefined): void {

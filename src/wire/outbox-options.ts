@@ -24,8 +24,12 @@ export interface OutboxOptions extends FlowOptions {
   readonly machineDriver: { feed(input: { readonly kind: "flush" }): void };
   /** Called when state messages are dropped. Log replication repairs the loss. */
   onStateDropped(messages: number, why: DropReason): void;
-  /** Called when user messages are dropped because their node is down, or the bus's payload limit has shrunk. */
-  onUserDropped(messages: number, why: "gone" | "large"): void;
+  /**
+   * Called when user messages are dropped because their node is down, the bus's payload limit has shrunk, or this node stops.
+   *
+   * @param sends how many of them are one-way messages
+   */
+  onUserDropped(messages: number, why: "gone" | "large" | "closed", sends: number): void;
   /** Called when a published message skips this node because its queue is full. */
   onSkipped(node: NodeId): void;
   /** Called when a call or reply is dropped because it is now too large, so that the waiting caller can be notified. */

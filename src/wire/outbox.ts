@@ -236,14 +236,10 @@ export class Outbox {
 
   /** Drops all frames queued for a node that is down. */
   forget(node: NodeId): void {
-    this.#waiting = this.#waiting.filter((frame) => {
-      if (frame.route.node !== node) return true;
-      this.#waitingBytes -= frame.bytes;
-      this.#options.onUserDropped(frame.userMessages, "gone");
-      return false;
-    });
-    const queued = this.flow.forget(node);
-    if (queued > 0) this.#options.onUserDropped(queued, "gone");
+    const waiting = this.#waiting.filter(({ route }) => route.node === node);
+    this.#waiting = this.#waiting.filter(({ route }) => route.node !== node);
+    this.#waitingBytes -= sumOf(waiting, ({ bytes }) => bytes);
+    this.#reportDropped([...waiting, ...this.flow.forget(node)], "gone");
     if (this.#routes.get(node)?.open === undefined) this.#routes.delete(node);
   }
 
@@ -264,7 +260,7 @@ export class Outbox {
   }
 
   close(): void {
-    this.flow.close();
+    this.#reportDropped([...this.flow.close(), ...this.#waiting], "closed");
     this.#window.close();
     this.#waiting = [];
     this.#waitingBytes = 0;
@@ -273,6 +269,12 @@ export class Outbox {
   readGauges(gauges: Gauges): void {
     gauges.counts({ outboxWaitingBytes: this.#waitingBytes });
     gauges.holds({ outboxWaitingBytes: sumOf(this.#waiting, ({ bytes }) => bytes) });
+  }
+
+  #reportDropped(frames: readonly OutgoingFrame[], why: "gone" | "closed"): void {
+    const messages = sumOf(frames, (frame) => frame.userMessages);
+    const sends = sumOf(frames, (frame) => frame.sends);
+    if (messages > 0) this.#options.onUserDropped(messages, why, sends);
   }
 
   #sendBroadcast(
@@ -328,7 +330,7 @@ export class Outbox {
   /** Splits an oversized state message into pieces. An oversized user message, accepted under a higher limit, is dropped. */
   #split({ node }: Route, stream: Stream, message: Uint8Array): readonly Uint8Array[] {
     if (stream !== STATE) {
-      this.#options.onUserDropped(1, "large");
+      this.#options.onUserDropped(1, "large", stream === USER ? 0 : 1);
       if (stream === USER && node !== undefined)
         this.#options.onCallDropped(node, message, this.#tooLarge(framingBytes(USER) + message.length));
       return [];

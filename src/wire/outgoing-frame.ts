@@ -56,6 +56,14 @@ export class OutgoingFrame {
     this.route = route;
   }
 
+  /** The number of one-way messages. The other user messages are calls, replies and notices. */
+  get sends(): number {
+    let sends = this.userMessages;
+    for (const segment of this.segments)
+      if ("stream" in segment && segment.stream === USER) sends -= segment.messages.length;
+    return sends;
+  }
+
   /** @returns the number of bytes added to the frame */
   append(stream: Stream, message: Uint8Array): number {
     const before = this.bytes;

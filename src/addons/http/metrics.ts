@@ -166,6 +166,12 @@ function addTraffic({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
     () => Object.entries(node.stats().messages).map(([outcome, count]) => [{ outcome }, count]),
     "outcome",
   );
+  counter(
+    "messages_discarded",
+    "Accepted one-way messages that were discarded, by reason",
+    () => Object.entries(node.stats().discarded ?? {}).map(([reason, count]) => [{ reason }, count]),
+    "reason",
+  );
   gauge("outbound_bytes", "Bytes that the bus has not confirmed", () => node.stats().outbound.queuedBytes);
   gauge("processes", "Processes of this node", () => node.stats().processes);
   gauge("mailbox_messages", "Messages waiting in mailboxes of this node", () => node.stats().mailboxes);

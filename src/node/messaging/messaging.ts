@@ -88,13 +88,12 @@ export class Messaging {
   }
 
   #send(to: Address, message: unknown, options: SendOptions | undefined, span: string | undefined): void {
-    const { counts, message: limit, self } = this.#core;
+    const { discard, message: limit, self } = this.#core;
     const target = this.#resolve(to, "to");
     const from = checkFrom(self, options?.from);
     const value = Value.encode(message, limit, "message");
     if (typeof target === "object") this.senders.of(target).send({ value, from, span });
-    else if (target === undefined || !this.#deliver(target, value, from, span))
-      counts.messages.undelivered += 1;
+    else if (target === undefined || !this.#deliver(target, value, from, span)) discard("noReceiver");
     else if (isUrgent(options)) this.#core.scheduler.flushEarly();
   }
 

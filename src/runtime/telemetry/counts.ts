@@ -34,6 +34,28 @@ export interface MessageCounts {
   stateDropped: number;
 }
 
+/** The accepted one-way messages that a node has discarded since it started, by reason. */
+export interface DiscardCounts {
+  /** The process had ended or has no handler, the name was free, or the program ended a process that had messages queued. */
+  noReceiver: number;
+  /** They were queued for a process that Rollcall ended, because it lost its name. */
+  receiverEnded: number;
+  /** The mailbox of a process was full. */
+  mailboxFull: number;
+  /** Another queue was full, or the message had become too large for the bus. */
+  limit: number;
+  /** No holder, host or instance took them in time. */
+  timeout: number;
+  /** The receiver's node went down or left while they waited for it. */
+  nodeDown: number;
+  /** Their sender did not join the cluster in time. Messages that were sent together count as one. */
+  tooEarly: number;
+  /** The node stopped, or its drain reached the deadline. */
+  stopped: number;
+}
+
+export type DiscardReason = keyof DiscardCounts;
+
 /** The mutable counters behind `node.stats()`. */
 export class Counts {
   readonly dropped = Object.fromEntries(DROP_CAUSES.map((cause) => [cause, 0])) as Record<DropCause, number>;
@@ -53,6 +75,16 @@ export class Counts {
     unknown: 0,
     unasked: 0,
     stateDropped: 0,
+  };
+  readonly discarded: DiscardCounts = {
+    noReceiver: 0,
+    receiverEnded: 0,
+    mailboxFull: 0,
+    limit: 0,
+    timeout: 0,
+    nodeDown: 0,
+    tooEarly: 0,
+    stopped: 0,
   };
   /** The program's own messages to processes and groups. A broadcast counts once. */
   messagesSent = 0;

@@ -417,7 +417,7 @@ export class BusRouter implements TopicTraffic {
       this.#liveness.nodeDown(id);
       this.#dropPresencesOf(id);
       this.hasPeers = machine.nodes().length > 1;
-      if (!this.hasPeers) this.sender.dropMessages();
+      if (!this.hasPeers) this.sender.dropMessages("nodeDown");
     }
     machineDriver.whenIdle(() => this.barrier.review());
   }

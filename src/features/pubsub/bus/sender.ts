@@ -238,16 +238,18 @@ export class TopicSender {
     this.wake();
   }
 
-  /** Drops the queued messages, because no node is left to receive them. */
-  dropMessages(): void {
+  /** Drops the queued messages, because no node is left to receive them, or this one stops. */
+  dropMessages(reason: "nodeDown" | "stopped"): void {
     const queued = this.#messages;
     this.#messages = unboundedQueue();
     this.#last = undefined;
     this.#queuedBytes = 0;
+    let messages = 0;
     for (const item of queued) {
       if (!(item instanceof OutgoingFrame)) this.#enqueue(item);
-      else this.#parts.core.counts.messages.undelivered += item.userMessages;
+      else messages += item.userMessages;
     }
+    this.#parts.core.discard(reason, messages);
   }
 
   /** Writes the queued messages whatever the window. */
@@ -257,7 +259,7 @@ export class TopicSender {
     for (let sent = 1; this.#connection.connected && this.#sendMessage(); sent += 1)
       if (sent % CLOSING_FRAMES_PER_TURN === 0)
         await new Promise<void>((resolve) => clock.endOfTurn(resolve));
-    this.dropMessages();
+    this.dropMessages("stopped");
     this.#window.close();
   }
 
@@ -301,14 +303,16 @@ export class TopicSender {
   }
 
   #transmit(frame: OutgoingFrame): void {
-    const { core, log, writer } = this.#parts;
+    const { core, writer } = this.#parts;
     const connection = this.#connection;
     const { subject } = frame.route;
     const envelope = { epoch: connection.epoch, sequence: frame.sequence, stamp: this.#stamp };
     const data = writer.write(subject, envelope, frame.segments);
     if (data.length > connection.maxPayload) {
-      core.counts.messages.undelivered += frame.userMessages;
-      log.warn({ maxPayload: connection.maxPayload }, TOO_LARGE);
+      core.discard("limit", frame.userMessages, {
+        details: { maxPayload: connection.maxPayload },
+        message: TOO_LARGE,
+      });
       return;
     }
     // If this fails, the connection is lost, and the frame is taken back from the window.

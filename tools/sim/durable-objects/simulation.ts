@@ -1,6 +1,7 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { pause } from "../../../src/kernel/time/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
+import type { NodeOptions } from "../../../src/node/options.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import { InvariantViolation } from "../checking/violation.ts";
@@ -115,10 +116,8 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
     const { operations, singleton, variant } = this.plan;
     const hasLeases =
       variant === "strict" || singleton?.strict === true || operations.some(({ kind }) => kind === "lock");
-    const logger = this.hangInjector.createLoggerForNode(`n${nodeIndex}`);
     const options = {
-      logger,
-      limits: { singletonMs: 30_000 },
+      ...this.optionsOfNode(`n${nodeIndex}`),
       ...(hasLeases && { leases: this.leaseServers }),
     };
     const member = this.cluster.start(`n${nodeIndex}`, options);
@@ -134,6 +133,10 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
       if (member.state === "gone" && this.cluster.at(member.name) === undefined)
         this.cluster.clock.after(500, () => void this.restartNodeIfDown(nodeIndex));
     }
+  }
+
+  protected optionsOfNode(name: string): Partial<NodeOptions> {
+    return { logger: this.hangInjector.createLoggerForNode(name), limits: { singletonMs: 30_000 } };
   }
 
   /** Sets up a node that has just joined. */

@@ -21,6 +21,7 @@ export const OBJECTS_WORKLOAD = "objects";
 export const CHANNELS_WORKLOAD = "channels";
 export const SERVICES_WORKLOAD = "services";
 export const MOVES_WORKLOAD = "moves";
+export const SENDS_WORKLOAD = "sends";
 export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
 export const SIMULATION_WORKLOADS = [
@@ -30,6 +31,7 @@ export const SIMULATION_WORKLOADS = [
   CHANNELS_WORKLOAD,
   SERVICES_WORKLOAD,
   MOVES_WORKLOAD,
+  SENDS_WORKLOAD,
   FAMILIES_WORKLOAD,
   RECOVERY_WORKLOAD,
 ] as const;

@@ -21,6 +21,11 @@ export class RandomPicker {
     return min + Math.floor(this.nextFloat() * (max - min + 1));
   }
 
+  /** Like `integerBetween`, but each order of magnitude is equally likely. @param min at least 1 */
+  integerOnLogScale(min: number, max: number): number {
+    return Math.floor(min * ((max + 1) / min) ** this.nextFloat());
+  }
+
   pickOneOf<T>(list: readonly T[]): T {
     return list[Math.floor(this.nextFloat() * list.length)] as T;
   }

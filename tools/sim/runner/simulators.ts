@@ -55,6 +55,14 @@ import {
 } from "../recovery/plan.ts";
 import { REQUIRED_RECOVERY_COVERAGE_POINTS, runRecoveryTestPlan } from "../recovery/run.ts";
 import { CLUSTER_DIAGRAM_CONFIG } from "../reports/cluster-diagram-config.ts";
+import { REQUIRED_SEND_COVERAGE_POINTS } from "../sends/invariants.ts";
+import {
+  generateSendTestPlan,
+  parseSendTestPlan,
+  SEND_SHRINK_STEPS,
+  type SendTestPlan,
+} from "../sends/plan.ts";
+import { runSendTestPlan } from "../sends/run.ts";
 import { generateServiceTestPlan } from "../services/generate.ts";
 import { REQUIRED_SERVICE_COVERAGE_POINTS } from "../services/invariants.ts";
 import { parseServiceTestPlan, SERVICE_SHRINK_STEPS, type ServiceTestPlan } from "../services/plan.ts";
@@ -73,6 +81,7 @@ export type SimulatorName =
   | "channels"
   | "services"
   | "moves"
+  | "sends"
   | "families"
   | "recovery";
 
@@ -95,6 +104,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly services: Simulator<ServiceTestPlan>;
   /** Sends and calls to a singleton or strict name that changes its holder, on whole nodes. */
   readonly moves: Simulator<MoveTestPlan>;
+  /** One-way messages to every kind of address, in programs of very different speeds and sizes. */
+  readonly sends: Simulator<SendTestPlan>;
   /** Whole nodes that share a family of singletons. */
   readonly families: Simulator<FamilyTestPlan>;
   /** A steady load on a contended name and strict name, on whole nodes. */
@@ -199,6 +210,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_MOVE_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 300,
   },
+  sends: {
+    name: "sends",
+    cliArguments: ["--workload", "sends"],
+    runPlan: runSendTestPlan,
+    generatePlan: generateSendTestPlan,
+    parsePlan: parseSendTestPlan,
+    shrinkSteps: SEND_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_SEND_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 2_000,
+  },
   families: {
     name: "families",
     cliArguments: ["--workload", "families"],
@@ -230,6 +252,7 @@ export function callWithNamedSimulator<T>(
 ): T {
   if (name === "recovery") return use(SIMULATORS.recovery);
   if (name === "moves") return use(SIMULATORS.moves);
+  if (name === "sends") return use(SIMULATORS.sends);
   if (name === "families") return use(SIMULATORS.families);
   if (name === "services") return use(SIMULATORS.services);
   if (name === "channels") return use(SIMULATORS.channels);

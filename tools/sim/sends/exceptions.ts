@@ -1,0 +1,129 @@
+import type { NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import type { Ledger, Message } from "./ledger.ts";
+import { AMPLE_DEADLINE_MS, isFixed, isJob, isObject, type SendTestPlan } from "./plan.ts";
+
+export const CALL_MS = 5_000;
+/** How long a held send waits for a holder. */
+export const HOLD_MS = 60_000;
+/** Time until all nodes know that a receiver has come or gone. */
+const NEWS_MS = 1_000;
+/** The last part of a drain, in which it cuts work short to meet its deadline. */
+const DRAIN_RESERVE_MS = 2_000;
+/** Time until the nodes have found each other again, and the leases of dead nodes have expired. */
+const RECOVERY_MS = 25_000;
+/** The most that a queue counts for a message besides its text. */
+const OVERHEAD_BYTES = 512;
+
+/** Marks the messages to which an exception of D1 applies. It goes by what the program did, never by what the nodes report. */
+export class ExceptionTracker {
+  readonly #plan: SendTestPlan;
+  readonly #cluster: SimulatedCluster;
+  readonly #ledger: Ledger;
+  /** Since when each node has offered a receiver. */
+  readonly #hosts = new Map<NodeInstance, number>();
+  readonly #leavingHosts = new Set<NodeInstance>();
+  /** The latest holder of each key. */
+  readonly #terms = new Map<string, { readonly signal: AbortSignal; readonly movesUntilMs: number }>();
+  #hasMoved = false;
+  #faultyUntilMs = 0;
+
+  constructor(plan: SendTestPlan, cluster: SimulatedCluster, ledger: Ledger) {
+    this.#plan = plan;
+    this.#cluster = cluster;
+    this.#ledger = ledger;
+  }
+
+  onAccepted(message: Message): void {
+    const { address, concurrency } = this.#plan;
+    const { exceptions, key } = message;
+    const isFree = address === "strictName" && this.#terms.get(key)?.signal.aborted !== false;
+    if (isFree || !this.#hasHost) exceptions.add("noReceiver");
+    if (this.#cluster.nowMs < this.#faultyUntilMs) exceptions.add("crashOrSplit");
+    if (this.#mayFillMailbox(key) || this.#mayFillOutbox) exceptions.add("sizeLimit");
+    if (address === "service" && this.#ledger.accepted.length > concurrency)
+      this.#cluster.clock.after(CALL_MS - NEWS_MS, () => {
+        if (!message.hasBegun) exceptions.add("limitedWait");
+      });
+  }
+
+  onHolder(key: string, signal: AbortSignal): void {
+    const { clock, nowMs } = this.#cluster;
+    const term = { signal, movesUntilMs: this.#terms.has(key) ? nowMs + this.#plan.startMs : 0 };
+    this.#terms.set(key, term);
+    signal.addEventListener("abort", () => {
+      this.#hasMoved = true;
+      if (this.#mayFillOutbox) this.#ledger.excuse("sizeLimit");
+      const excuseHeld = (): void => {
+        if (this.#terms.get(key) !== term) return;
+        const oldestMs = this.#cluster.nowMs - HOLD_MS + 2 * NEWS_MS;
+        this.#ledger.excuse("limitedWait", (each) => each.key === key && each.sentAtMs < oldestMs);
+        clock.after(NEWS_MS, excuseHeld);
+      };
+      clock.after(HOLD_MS - NEWS_MS, excuseHeld);
+    });
+  }
+
+  onHostJoins(member: NodeInstance): void {
+    this.#hosts.set(member, this.#cluster.nowMs);
+  }
+
+  /** Returns a function to call when it has left. */
+  onHostLeaves(member: NodeInstance): () => void {
+    if (!this.#hosts.delete(member)) return () => {};
+    this.#leavingHosts.add(member);
+    const { address } = this.#plan;
+    const finishesQueue = isFixed(address) || (isObject(address) && this.#leavingHosts.size === 1);
+    if (!this.#hasHost)
+      this.#ledger.excuse("noReceiver", ({ location }) => !finishesQueue || location !== member.name);
+    return () => this.#leavingHosts.delete(member);
+  }
+
+  /** Returns a function to call when it has ended. */
+  onNodeEnds(member: NodeInstance, deadlineMs: number): () => void {
+    const isHost = this.#hosts.has(member) || this.#leavingHosts.has(member);
+    const onLeft = this.onHostLeaves(member);
+    const hurriesAtMs = this.#cluster.nowMs + deadlineMs - DRAIN_RESERVE_MS;
+    return () => {
+      onLeft();
+      if (this.#cluster.nowMs < hurriesAtMs || deadlineMs === AMPLE_DEADLINE_MS) return;
+      const excuse = () =>
+        this.#ledger.excuse(
+          "deadline",
+          ({ location }) => isHost || location === undefined || location === member.name,
+        );
+      excuse();
+      // Their confirmations may be missing.
+      for (const { exceptions, hasBegun, sender } of this.#ledger.accepted)
+        if (hasBegun && (isHost || sender === member)) exceptions.add("deadline");
+      if (isHost) this.#cluster.clock.after(NEWS_MS, excuse);
+    };
+  }
+
+  onCrashOrSplit(forMs: number): void {
+    this.#faultyUntilMs = Math.max(this.#faultyUntilMs, this.#cluster.nowMs + forMs + RECOVERY_MS);
+    this.#ledger.excuse("crashOrSplit");
+  }
+
+  get #hasHost(): boolean {
+    return [...this.#hosts.values()].some((sinceMs) => this.#cluster.nowMs - sinceMs > NEWS_MS);
+  }
+
+  /** The backlog of a singleton's move does not count toward the mailbox. */
+  #mayFillMailbox(key: string): boolean {
+    const { address, limits } = this.#plan;
+    const isMoving =
+      isJob(address) && this.#cluster.nowMs + NEWS_MS < (this.#terms.get(key)?.movesUntilMs ?? 0);
+    return !isMoving && this.#ledger.unhandled.size > limits.mailbox;
+  }
+
+  /** `send` refuses what does not fit. But it cannot refuse a message that comes back, or that waits for a host or instance. */
+  get #mayFillOutbox(): boolean {
+    const { address, limits } = this.#plan;
+    const { unhandled, unhandledBytes } = this.#ledger;
+    const isRefused = ["pid", "name", "strictName"].includes(address) || isJob(address);
+    return (
+      (!isRefused || this.#hasMoved) &&
+      unhandledBytes + unhandled.size * OVERHEAD_BYTES > limits.outboundBytes
+    );
+  }
+}

@@ -34,8 +34,8 @@ const TIER_CONFIGS: readonly TierConfig[] = [
 ];
 
 /** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */
-async function runSeeds<P extends BaseTestPlan>(tier: Simulator<P>, from: number, to: number): Promise<void> {
-  for (let seed = from; seed < to; seed += 1) {
+async function runSeeds<P extends BaseTestPlan>(tier: Simulator<P>, seeds: number): Promise<void> {
+  for (let seed = 0; seed < seeds; seed += 1) {
     const plan = tier.generatePlan(`fixed-${seed}`);
     if ((await tier.runPlan(plan)).violation === undefined) continue;
     const report = await buildFailureReport(plan, tier);
@@ -51,19 +51,14 @@ async function replayPlan<P extends BaseTestPlan>(
 }
 
 describe.each(TIER_CONFIGS)("simulation of $subject", ({ name, folder, seeds }) => {
-  test("the simulation violates no invariant on the first seed", async () => {
-    await callWithNamedSimulator(name, (tier) => runSeeds(tier, 0, 1));
-  });
-
-  test("the simulation violates no invariant on fixed seeds", { tags: "slow" }, async () => {
-    await callWithNamedSimulator(name, (tier) => runSeeds(tier, 1, seeds));
+  test("the simulation violates no invariant on fixed seeds", async () => {
+    await callWithNamedSimulator(name, (tier) => runSeeds(tier, seeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
   const files = existsSync(regressions) ? readdirSync(regressions) : [];
   test.each(files.filter((file) => file.endsWith(".json")))(
     "the simulator replays a saved scenario of a fixed bug without failing (%s)",
-    { tags: "slow" },
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
       await callWithNamedSimulator(name, (tier) => replayPlan(tier, text));

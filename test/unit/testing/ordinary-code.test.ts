@@ -152,7 +152,7 @@ describe("time in a simulation", () => {
       for (const signal = AbortSignal.timeout(50); !signal.aborted; ) await scheduler.yield();
     }));
 
-  test("a loop that spins on the clock fails the seed", { tags: "slow" }, async () => {
+  test("a loop that spins on the clock fails the seed", async () => {
     const spin = () => {
       for (const startMs = Date.now(); Date.now() === startMs; );
     };

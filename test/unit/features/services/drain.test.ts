@@ -8,7 +8,6 @@ const Counter = defineObject("counter", { state: () => ({}), calls: { next: () =
 
 test.each(["drain", "close"])(
   "%s() fails no service call from a caller that is briefly unreachable (guarantee V2)",
-  { tags: "slow" },
   async (how) => {
     const cluster = new ServiceCluster("slow caller");
     await cluster.open("ab", () => Echo);

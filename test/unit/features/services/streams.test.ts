@@ -59,9 +59,7 @@ test("an oversized value fails a service stream and ends its generator (guarante
   expect(seen.finished).toBe(1);
 });
 
-test("a slow reader applies backpressure to a service stream without closing it (guarantee V10)", {
-  tags: "slow",
-}, async () => {
+test("a slow reader applies backpressure to a service stream without closing it (guarantee V10)", async () => {
   const { cluster, feed, seen } = await open();
   const rows = feed.count(1_000, { bytes: 10_000 });
   await cluster.until(rows[Symbol.asyncIterator]().next());

@@ -65,9 +65,7 @@ describe("looking up the holder of a lease-backed name", () => {
     expect(b.strictNames.whereis("x")).toBeUndefined();
   });
 
-  test("a node remembers all its own leases, even more than its lookup cache can hold", {
-    tags: "slow",
-  }, async () => {
+  test("a node remembers all its own leases, even more than its lookup cache can hold", async () => {
     const { shells, start } = setUp("own names");
     const a = await start("a", { limits: { watchQueue: 2 * MAX_CACHED_HOLDERS } });
     const process = a.spawn();

@@ -102,27 +102,23 @@ test.each([
 test.each([
   ["a persistent", true],
   ["an in-memory", false],
-])(
-  "importing or deleting %s object's state also updates its alarm",
-  { tags: "slow" },
-  async (_label, isStored) => {
-    const { counter, hooks, shells, states } = await open("alarms", isStored);
-    await shells.until(counter("deleted").ring(2_000));
-    expect(await shells.until(states.delete("deleted"))).toBe(true);
-    expect(await shells.until(states.delete("deleted"))).toBe(false);
-    const { wallMs } = shells.clock.now();
-    const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
-    await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
-    await shells.run(1_500);
-    expect(hooks).toContain("alarm soon");
-    await shells.run(70_000);
-    expect(hooks).toContain("alarm late");
-    expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
-      "start deleted",
-      "stop deleted ended",
-    ]);
-  },
-);
+])("importing or deleting %s object's state also updates its alarm", async (_label, isStored) => {
+  const { counter, hooks, shells, states } = await open("alarms", isStored);
+  await shells.until(counter("deleted").ring(2_000));
+  expect(await shells.until(states.delete("deleted"))).toBe(true);
+  expect(await shells.until(states.delete("deleted"))).toBe(false);
+  const { wallMs } = shells.clock.now();
+  const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
+  await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
+  await shells.run(1_500);
+  expect(hooks).toContain("alarm soon");
+  await shells.run(70_000);
+  expect(hooks).toContain("alarm late");
+  expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
+    "start deleted",
+    "stop deleted ended",
+  ]);
+});
 
 test("importing exported object states restores their versions and idempotency ids", async () => {
   const { counter, shells, states } = await open("restore");
@@ -137,7 +133,7 @@ test("importing exported object states restores their versions and idempotency i
   expect(await shells.until(counter("old").count())).toBe(7);
 });
 
-test("a state export succeeds when many large states follow small ones", { tags: "slow" }, async () => {
+test("a state export succeeds when many large states follow small ones", async () => {
   const { shells, states, store } = await open("large");
   const keys = Array.from({ length: 63 }, (_, index) => `k${100 + index}`);
   await shells.until(states.import(keys.map((key) => line(key, 0))));
@@ -158,16 +154,14 @@ test("a state export succeeds when many large states follow small ones", { tags:
   expect(await shells.until(count())).toBe(63);
 });
 
-test("a state import completes even if it exceeds the limit on bytes in flight", {
-  tags: "slow",
-}, async () => {
+test("a state import completes even if it exceeds the limit on bytes in flight", async () => {
   const { shells, states } = await open("window");
   // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
   const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
   expect(await shells.until(states.import([...lines, line("c", 0)]))).toMatchObject({ imported: 3 });
 });
 
-test("importing a valid state repairs an object that cannot start", { tags: "slow" }, async () => {
+test("importing a valid state repairs an object that cannot start", async () => {
   const { counter, shells, states } = await open("repair");
   await shells.until(states.import(line("k", { count: -1 })));
   expect(await shells.until(failureOf(counter("k").add()))).toMatchObject({ code: "CALL_FAILED" });
@@ -182,7 +176,7 @@ test("one invalid line makes a whole state import fail", async () => {
   expect(await shells.until(states.list())).toStrictEqual({ keys: [] });
 });
 
-test("states imported into in-memory objects survive the drain of a node", { tags: "slow" }, async () => {
+test("states imported into in-memory objects survive the drain of a node", async () => {
   const { nodes, shells, states } = await open("drain", false);
   const lines = Array.from({ length: 100 }, (_, count) => line(`k${count}`, { count }));
   const onProgress = (done: number, total?: number): void => {

@@ -24,6 +24,15 @@ export function countReported(world: SendSimulation): number {
   );
 }
 
+/** False while some message must still be handled or reported. */
+export function isAccountedFor(world: SendSimulation): boolean {
+  const unhandled = [...world.ledger.unhandled];
+  return (
+    unhandled.every(({ exceptions }) => exceptions.size > 0) &&
+    unhandled.filter((message) => isCountable(world, message)).length <= countReported(world)
+  );
+}
+
 /** Checks that accepted = handled + reported, and that nothing was lost or reported outside the exceptions of D1. */
 export function checkBalance(world: SendSimulation): void {
   const { coveragePoints, ledger, sendPlan, warnedNodes } = world;
@@ -39,7 +48,8 @@ export function checkBalance(world: SendSimulation): void {
         INVARIANT_ACCEPTED_MESSAGES_ARE_HANDLED,
         `message ${id} of ${sender.name} ${hasBegun ? "was not saved" : "ended"} on ${location}`,
       );
-    for (const exception of exceptions) coveragePoints.add(`a message is lost: ${exception}`);
+    if (reported > 0)
+      for (const exception of exceptions) coveragePoints.add(`a message is lost: ${exception}`);
   }
   if (lost.length === 0) coveragePoints.add("every message is handled");
 

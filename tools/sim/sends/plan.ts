@@ -23,12 +23,11 @@ const MAX_DURATION_MS = 60_000;
 /** No backlog takes this long, so a drain with this deadline must not reach it. */
 export const AMPLE_DEADLINE_MS = 3_600_000;
 /** These keep a seed cheap: the most that one batch takes to handle or to transfer, and its largest size. */
-const MAX_BATCH = { ms: 70_000, transferMs: 20_000, messages: 600, bytes: 3_000_000 } as const;
+const MAX_BATCH = { ms: 70_000, transferMs: 30_000, messages: 400, bytes: 3_000_000 } as const;
 /** Heartbeats wait behind a message, so its transfer must take much less than `suspectAfterMs`. */
 const MAX_MESSAGE = { transferMs: 200, bytes: 200_000 } as const;
 const DURATIONS = ["handleMs", "startMs", "stopMs", "storeMs"] as const;
-const GRACEFUL_EVENTS = ["drain", "drain", "drain", "leave", "leave", "join", "stop", "leaseOutage"] as const;
-const ALL_EVENTS = [...GRACEFUL_EVENTS, "crash", "crash", "cut", "cut"] as const;
+const EVENT_KINDS = ["drain", "stop", "leave", "join", "leaseOutage", "crash", "cut"] as const;
 
 const milliseconds = z.number().min(0);
 const count = z.int().min(1);
@@ -49,9 +48,11 @@ export type Batch = z.infer<typeof batchSchema>;
 
 /** With `leave`, the node gives its receiver up, and offers another. `forMs` is a drain's deadline, or the length of an outage. */
 const eventSchema = z.object({
-  kind: z.enum(ALL_EVENTS),
+  kind: z.enum(EVENT_KINDS),
   atMs: milliseconds,
   node: nodeIndex,
+  /** If a node has held the name, the event hits the latest one instead of `node`. */
+  ofHolder: z.boolean(),
   forMs: milliseconds,
 });
 export type SendFault = z.infer<typeof eventSchema>;
@@ -85,57 +86,92 @@ export function parseSendTestPlan(text: string): SendTestPlan {
   return parsePlanForWorkload(text, planSchema, SENDS_WORKLOAD);
 }
 
+type ProgramShape = Omit<SendTestPlan, "format" | "workload" | "seed" | "restAtMs" | "operations" | "faults">;
+
 export function generateSendTestPlan(seed: string): SendTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
-  const address = picker.pickOneOf([...ADDRESS_KINDS, ...MOVING_ADDRESSES]);
-  const duration = (): number => picker.integerOnLogScale(1, MAX_DURATION_MS);
-  const program = {
-    address,
-    hosts: isFixed(address) ? 1 : picker.pickOneOf([1, 2, 2, 2]),
-    keys: isObject(address) || address === "familyJob" ? picker.integerOnLogScale(1, 6) : 1,
-    concurrency: picker.integerOnLogScale(1, 10_000),
-    ...{ handleMs: duration(), startMs: duration(), stopMs: duration(), storeMs: duration() },
-    bytesPerSecond: picker.integerOnLogScale(100_000, 100_000_000),
-    // Small limits stand in for large backlogs, which would cost more processor time.
-    limits: {
-      mailbox: picker.trueWithProbability(0.25) ? picker.integerOnLogScale(10, 200) : 10_000,
-      outboundBytes: picker.pickOneOf([1, 64, 64]) * 2 ** 20,
-    },
-  };
-  const kinds = picker.trueWithProbability(0.9) ? GRACEFUL_EVENTS : ALL_EVENTS;
-  const operations = [generateBatch(picker, program, FIRST_SEND_AT_MS)];
-  let atMs = FIRST_SEND_AT_MS;
-  const faults = Array.from({ length: picker.integerBetween(0, 3) }, (): SendFault => {
-    atMs += picker.integerOnLogScale(10, 20_000);
-    const offsetMs = picker.pickOneOf([-1, 1]) * picker.integerOnLogScale(1, 10_000);
+  const program = generateProgram(picker);
+  const { bytesPerSecond, handleMs, startMs, stopMs } = program;
+  const isGraceful = picker.trueWithProbability(0.9);
+  const first = generateBatch(picker, program, FIRST_SEND_AT_MS);
+  const backlogMs = Math.ceil(first.count * Math.max(handleMs, (1_000 * first.bytes) / bytesPerSecond));
+  const operations = [first];
+  let atMs = FIRST_SEND_AT_MS + picker.pickOneOf([0, picker.integerBetween(0, backlogMs >> 1)]);
+  const faults = Array.from({ length: picker.pickOneOf([0, 1, 1, 2, 2, 3]) }, () => {
+    atMs += picker.integerOnLogScale(10, 10_000);
+    // A batch comes just before or after the event, or while the next receiver starts.
+    const nearMs = picker.integerOnLogScale(1, 10_000);
+    const offsetMs = picker.pickOneOf([
+      -nearMs,
+      nearMs,
+      isJob(program.address) ? stopMs + (startMs >> 1) : -1,
+    ]);
     operations.push(generateBatch(picker, program, Math.max(FIRST_SEND_AT_MS, atMs + offsetMs)));
-    const kind = picker.pickOneOf(kinds);
-    const forMs =
-      kind === "drain"
-        ? picker.pickOneOf([AMPLE_DEADLINE_MS, AMPLE_DEADLINE_MS, 30_000, duration()])
-        : picker.integerBetween(1, 10_000);
-    return { kind, atMs, node: picker.pickOneOf([0, 1, 1, program.hosts, program.hosts]), forMs };
+    return generateEvent(picker, program, atMs, isGraceful);
   });
+  // Otherwise a job with a slow start would never move after it has started.
+  const shiftMs = isJob(program.address) ? picker.pickOneOf([0, startMs, startMs]) : 0;
+  for (const step of [...operations, ...faults]) step.atMs += shiftMs;
   return {
     format: 1,
     workload: SENDS_WORKLOAD,
     seed,
     ...program,
-    delayMs: [0.2, picker.integerOnLogScale(1, 50)],
-    restAtMs: Math.max(atMs, ...operations.map((each) => each.atMs)) + 1,
+    restAtMs: Math.max(...[...operations, ...faults].map((step) => step.atMs)) + 1,
     operations: operations.sort((one, other) => one.atMs - other.atMs),
     faults,
   };
 }
 
+function generateProgram(picker: RandomPicker): ProgramShape {
+  const address = picker.pickOneOf([...ADDRESS_KINDS, ...JOB_ADDRESSES, "strictName"] as const);
+  const duration = (): number => picker.integerOnLogScale(1, MAX_DURATION_MS);
+  return {
+    address,
+    hosts: isFixed(address) ? 1 : picker.pickOneOf([1, 2, 2, 2]),
+    keys: isObject(address) || address === "familyJob" ? picker.integerOnLogScale(1, 6) : 1,
+    concurrency: picker.integerOnLogScale(1, 10_000),
+    ...{ handleMs: duration(), startMs: duration(), stopMs: duration(), storeMs: duration() },
+    // Narrow links and small limits stand in for large backlogs, which would cost more processor time.
+    bytesPerSecond: picker.integerOnLogScale(100_000, picker.pickOneOf([300_000, 100_000_000])),
+    limits: {
+      mailbox: picker.trueWithProbability(0.3) ? picker.integerOnLogScale(5, 100) : 10_000,
+      outboundBytes: picker.pickOneOf([1, 64, 64]) * 2 ** 20,
+    },
+    delayMs: [0.2, picker.integerOnLogScale(1, 50)],
+  };
+}
+
+function generateEvent(
+  picker: RandomPicker,
+  { address, hosts }: ProgramShape,
+  atMs: number,
+  isGraceful: boolean,
+): SendFault {
+  const kinds: SendFault["kind"][] = ["drain", "drain", "drain", "stop", "join"];
+  if (!isFixed(address)) kinds.push("leave", "leave");
+  // Other receivers end with their lease. A strict singleton starts again.
+  if (address === "strictSingleton") kinds.push("leaseOutage", "leaseOutage");
+  if (!isGraceful) kinds.push("crash", "crash", "cut", "cut");
+  const kind = picker.pickOneOf(kinds);
+  const deadlinesMs = [
+    AMPLE_DEADLINE_MS,
+    AMPLE_DEADLINE_MS,
+    30_000,
+    picker.integerOnLogScale(1, MAX_DURATION_MS),
+  ];
+  return {
+    kind,
+    atMs,
+    node: picker.integerBetween(kind === "leave" ? 1 : 0, hosts),
+    ofHolder: picker.trueWithProbability(0.6),
+    forMs: kind === "drain" ? picker.pickOneOf(deadlinesMs) : picker.integerBetween(1, 10_000),
+  };
+}
+
 function generateBatch(
   picker: RandomPicker,
-  {
-    address,
-    bytesPerSecond,
-    handleMs,
-    hosts,
-  }: Pick<SendTestPlan, "address" | "bytesPerSecond" | "handleMs" | "hosts">,
+  { address, bytesPerSecond, handleMs, hosts }: ProgramShape,
   atMs: number,
 ): Batch {
   const maxBytes = ({ bytes, transferMs }: typeof MAX_BATCH | typeof MAX_MESSAGE): number =>
@@ -151,8 +187,8 @@ function generateBatch(
     // On the subscriber's own node, a broadcast would be two messages: one is for the bus, whose subscribers it does not know.
     node: address === "busTopic" ? 0 : picker.pickOneOf([0, picker.integerBetween(0, hosts)]),
     count,
-    bytes: picker.pickOneOf([size(largest), size(largest), largest]),
-    everyMs: picker.pickOneOf([0, 0, picker.integerOnLogScale(1, Math.ceil(20_000 / count))]),
+    bytes: picker.pickOneOf([size(largest), largest]),
+    everyMs: picker.pickOneOf([0, 0, 0, picker.integerOnLogScale(1, Math.ceil(20_000 / count))]),
     ...(picker.trueWithProbability(0.15) && { endsWith: picker.pickOneOf(["drain", "stop"] as const) }),
   };
 }

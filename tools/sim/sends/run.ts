@@ -4,12 +4,14 @@ import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
 import type { SimulationResult } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
-import { checkBalance, countReported } from "./balance.ts";
+import { checkBalance, countReported, isAccountedFor } from "./balance.ts";
 import { HOLD_MS } from "./exceptions.ts";
-import type { SendFault, SendTestPlan } from "./plan.ts";
+import type { Batch, SendFault, SendTestPlan } from "./plan.ts";
 import { SendSimulation } from "./simulation.ts";
 
 const CHECK_EVERY_MS = 1_000;
+/** A run goes on for this many checks after its last message, in case a report or a repeat comes late. */
+const SETTLED_CHECKS = 3;
 /** Between two messages, a receiver can move several times, and run each of its callbacks each time. */
 const MAX_CALLBACKS_WITHOUT_PROGRESS = 6;
 
@@ -20,32 +22,30 @@ export function runSendTestPlan(plan: SendTestPlan, tracer?: TraceLineListener):
 
 async function execute(world: SendSimulation, faults: ClusterFaultInjector): Promise<void> {
   const { cluster, ledger, sendPlan: plan } = world;
-  const running = new Set<{ readonly member: NodeInstance }>();
-  const schedule = (atMs: number, node: number, run: (member: NodeInstance) => Promise<void>) =>
-    cluster.clock.after(atMs, async () => {
-      const member = cluster.at(`n${node}`);
+  const running = new Map<Batch | SendFault, NodeInstance>();
+  for (let index = 0; index <= plan.hosts; index += 1) void world.addNode();
+  for (const step of [...plan.operations, ...plan.faults])
+    cluster.clock.after(step.atMs, async () => {
+      const holder = step.kind !== "send" && step.ofHolder ? world.latestHolder : undefined;
+      const member = holder ?? cluster.at(`n${step.node}`);
       if (member?.state !== "running") return;
-      const step = { member };
-      running.add(step);
-      await run(member);
+      running.set(step, member);
+      await (step.kind === "send" ? world.sendBatch(member, step) : inject(world, faults, member, step));
       running.delete(step);
     });
-  for (let index = 0; index <= plan.hosts; index += 1) void world.addNode();
-  for (const batch of plan.operations)
-    schedule(batch.atMs, batch.node, (member) => world.sendBatch(member, batch));
-  for (const fault of plan.faults)
-    schedule(fault.atMs, fault.node, (member) => inject(world, faults, member, fault));
   await cluster.runFor(plan.restAtMs);
 
   const callbacksMs = plan.handleMs + plan.startMs + plan.stopMs + plan.storeMs;
   const patienceMs = 2 * HOLD_MS + MAX_CALLBACKS_WITHOUT_PROGRESS * callbacksMs;
-  const isOver = (): boolean =>
-    [...running].every(({ member }) => member.state === "gone") &&
-    [...ledger.unhandled].every(({ exceptions }) => exceptions.size > 0) &&
-    ledger.unhandled.size <= countReported(world);
-  while (!isOver() && cluster.nowMs - world.progressAtMs < patienceMs) await cluster.runFor(CHECK_EVERY_MS);
-  // A late report or a repeated message would come now.
-  await cluster.runFor(2 * CHECK_EVERY_MS);
+  const mayMatter = ([{ kind }, { state }]: [Batch | SendFault, NodeInstance]): boolean =>
+    state !== "gone" && (kind === "send" || ledger.unhandled.size > 0 || countReported(world) > 0);
+  for (
+    let checks = 0;
+    checks < SETTLED_CHECKS && cluster.nowMs < Math.max(plan.restAtMs, world.progressAtMs) + patienceMs;
+  ) {
+    await cluster.runFor(CHECK_EVERY_MS);
+    checks = isAccountedFor(world) && ![...running].some(mayMatter) ? checks + 1 : 0;
+  }
   checkBalance(world);
 }
 
@@ -55,9 +55,7 @@ async function inject(
   member: NodeInstance,
   { forMs, kind }: SendFault,
 ): Promise<void> {
-  const { cluster, exceptions, leaseServers, sendPlan } = world;
-  // Other receivers end with their lease. A strict singleton starts again.
-  if (kind === "leaseOutage" && sendPlan.address !== "strictSingleton") return;
+  const { cluster, exceptions, leaseServers } = world;
   injectedFaults.set(kind, (injectedFaults.get(kind) ?? 0) + 1);
   world.recordEvent(member.name, kind, "fault");
   switch (kind) {

@@ -27,6 +27,7 @@ export class SendSimulation extends DurableObjectSimulation {
   readonly warnedNodes = new Set<string>();
   /** When a message was last accepted or begun. */
   progressAtMs = 0;
+  latestHolder: NodeInstance | undefined;
   readonly #leaveByHost = new Map<NodeInstance, ReturnType<Endpoint["receive"]>>();
   /** By sender, receiving node and key. */
   readonly #lastIds = new Map<string, number>();
@@ -97,6 +98,7 @@ export class SendSimulation extends DurableObjectSimulation {
       handle: (text, whenSaved) => this.#handle(member, String(text), whenSaved),
       onHolder: (key, signal) => {
         this.recordEvent(member.name, `holds ${key}`);
+        this.latestHolder = member;
         this.exceptions.onHolder(key, signal);
       },
     };

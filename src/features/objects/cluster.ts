@@ -10,8 +10,10 @@ import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import type { Resolver } from "../../resolve/types.ts";
 import type { Callbacks } from "../../runtime/callbacks/callbacks.ts";
 import type { Failures } from "../../runtime/calls/caller-stacks.ts";
+import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { RunQueue } from "../../runtime/scheduling/run-queue.ts";
+import type { DiscardReason } from "../../runtime/telemetry/counts.ts";
 import type { OutgoingCalls } from "../../runtime/telemetry/metrics.ts";
 import type { Tracer } from "../../runtime/telemetry/tracer.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../../runtime/types.ts";
@@ -20,6 +22,7 @@ import type { RoundTrips } from "../../runtime/waiting/round-trips.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./eviction/object-memory.ts";
 import type { ObjectMetrics } from "./metrics.ts";
+import type { ObjectId } from "./store.ts";
 import type { StoreLimits } from "./stores/client/queue.ts";
 
 /** A host of an object type, as advertised in the type's process group. */
@@ -117,11 +120,27 @@ export interface Cluster {
   canLease(): boolean;
   /** True if a call to the node would be sent. Otherwise the call is certain not to start. */
   isUp(node: NodeId): boolean;
+  hasOtherNodes(): boolean;
   /** How often this node has met another node that had declared it down. */
   rejoins(): number;
   /** How often this node has reconnected to the bus. */
   reconnects(): number;
   call(pid: Pid, message: unknown, options: WaitingOptions, isLongPoll?: boolean): Promise<unknown>;
+  /** Begins a call that carries a one-way message, or asks about one. It works while the node stops. @throws if it cannot be sent */
+  callForSend(pid: Pid, message: unknown, timeoutMs: number): PendingCall;
+  /** True while this node's unanswered calls take less than half of `limits.pendingCalls` and `limits.pendingBytes`. */
+  hasAmpleRoom(): boolean;
+  /** Counts and logs a one-way message that was discarded, or whose method or start threw. */
+  onSendFailed(
+    to: Pick<ObjectId, "key" | "type">,
+    why: DiscardReason | "threw",
+    error: unknown,
+    trace?: TracePosition,
+  ): void;
+  /** True if this node has sent messages to objects that have no answer yet. */
+  hasOpenSends(): boolean;
+  /** True while a last host on this node works off a backlog of one-way messages. */
+  hasSendBacklog(): boolean;
   /** Resolves when every node has applied this node's writes so far. */
   settled(): Promise<void>;
   /** Adds gauges to those of the node. */

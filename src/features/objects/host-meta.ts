@@ -3,7 +3,8 @@ import type { HostView } from "./cluster.ts";
 import { hasBit, SHARDS } from "./shards.ts";
 
 /**
- * What a leaving host is busy with. `working`: its node's handlers or singletons are finishing. `stopping`: its objects are.
+ * What a leaving host is busy with. `working`: its node's handlers or singletons, or its one-way messages, are finishing.
+ * `stopping`: its objects are.
  * `waiting`: it has objects for another round of stops.
  */
 export type LeaveStage = (typeof LEAVE_STAGES)[number];
@@ -44,6 +45,12 @@ export interface HostMeta {
   readonly onStop?: OnStopStage;
   /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
   readonly takesProbeKey?: true;
+  /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
+  readonly holdsSends?: true;
+}
+
+export function holdsSends({ meta }: HostView): boolean {
+  return (meta as HostMeta).holdsSends === true;
 }
 
 export const TOGETHER_DIFFERS =

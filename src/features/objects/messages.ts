@@ -34,6 +34,8 @@ export type CallRequest = readonly [
   isForOnStop?: boolean | undefined,
   /** Only for a `CallSequence`: a name under which `UNWATCH` withdraws the call, and the failed calls before it. */
   sequence?: readonly [name: string, failed: CallSequence["failed"]] | undefined,
+  /** Only for a one-way message: its number, which grows with each that its node sends. Nodes up to 0.5.0 ignore it. */
+  sendSerial?: number | undefined,
 ];
 
 /**
@@ -64,6 +66,11 @@ export type HostRequest =
   | readonly [kind: typeof PROBE, key: Key, search: CycleSearch]
   /** Releases the waiting read of a watch that has ended, or withdraws a call of a sequence that has not begun. */
   | readonly [kind: typeof UNWATCH, key: Key, id: string]
+  /**
+   * Asks for the `sendSerial` of the oldest unanswered message from a caller's queue. With `adopts`, the host takes over the
+   * sender's duties for all of them. Only for hosts that advertise `holdsSends`.
+   */
+  | readonly [kind: typeof HELD, queueId: number, adopts: boolean]
   | StateChunk;
 
 /**
@@ -85,6 +92,7 @@ export const REPORT = 3;
 export const PROBE = 4;
 export const UNWATCH = 5;
 export const STATES = 6;
+export const HELD = 7;
 
 /** Special method name that only starts the object. Hosts that do not know it reply that there is no such method. */
 export const WAKE = "";
@@ -144,6 +152,7 @@ export function readRequest(message: unknown): HostRequest {
       queueId === undefined || (typeof queueId === "number" && typeof acknowledged === "number");
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
+    if (kind === HELD && typeof key === "number") return [HELD, key, method === true];
     if (kind === REPORT) return [REPORT, key === true];
     const isChunk = id === undefined || (id instanceof Uint8Array && Number.isSafeInteger(args));
     if (kind === STATES && typeof key === "string" && Number.isSafeInteger(method) && isChunk)

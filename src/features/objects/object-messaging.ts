@@ -1,5 +1,3 @@
-import { CallFailedError, messageOf } from "../../kernel/errors/errors.ts";
-import { spanOf } from "../../kernel/telemetry/span-context.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import { Value } from "../../kernel/values/value.ts";
@@ -16,9 +14,6 @@ const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true })
 
 /** The maximum length of a type name. Same as in `objectNamed`. */
 const MAX_TYPE_BYTES = 200;
-
-const SEND_FAILED_WARNING = "A one-way message to an object failed.";
-const SEND_LOST_WARNING = "A one-way message to an object got no answer during the drain, and may be lost.";
 
 /** True if the value has the shape of an object address. It does not validate the address. */
 export function isObjectAddress(to: unknown): to is ObjectAddress {
@@ -41,20 +36,8 @@ export class ObjectMessaging {
   }
 
   send(to: ObjectAddress, message: unknown, options: SendOptions | undefined): void {
-    const { core, log } = this.#parts;
-    const answer = this.call(to, message, options);
-    this.#objects.onSend(answer);
-    answer.catch((error: unknown) => {
-      const hasRun = error instanceof CallFailedError;
-      core.counts.messages[hasRun ? "handlerErrors" : "undelivered"] += 1;
-      // The counts of a draining node are gone before anyone reads them.
-      if (!hasRun && !core.drainDeadline.isSet) return;
-      log.warn(
-        { object: to.object, key: to.key, error: messageOf(error) },
-        hasRun ? SEND_FAILED_WARNING : SEND_LOST_WARNING,
-        spanOf(answer),
-      );
-    });
+    const { args, id, key, method, type } = this.#read(to, message, options);
+    this.#objects.send({ type, key, method, id }, args);
   }
 
   monitor(target: ObjectAddress): Monitor {
@@ -65,7 +48,14 @@ export class ObjectMessaging {
 
   /** Rejects if the call fails. @throws synchronously if an argument is invalid */
   call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
-    const { limits, message: limit, self } = this.#parts.core;
+    const { args, id, key, method, type } = this.#read(to, message, options);
+    const { signal, timeoutMs } = toWaitOptions("call", options, this.#parts.core.limits.callMs);
+    signal?.throwIfAborted();
+    return this.#objects.call({ type, key, method, id, signal, timeoutMs }, args);
+  }
+
+  #read(to: ObjectAddress, message: unknown, options: SendOptions | undefined) {
+    const { message: limit, self } = this.#parts.core;
     const { key, object: type } = checkAddress(to, "to");
     checkFrom(self, options?.from);
     const {
@@ -73,10 +63,7 @@ export class ObjectMessaging {
       call: method,
       id,
     } = checkMessage(Value.encode(message, limit, "message").get(), MESSAGE_KEYS, "an object");
-    const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
-    signal?.throwIfAborted();
-    const encodedArgs = Value.encode(args, limit, "message.args");
-    return this.#objects.call({ type, key, method, id, signal, timeoutMs }, encodedArgs);
+    return { type, key, method, id, args: Value.encode(args, limit, "message.args") };
   }
 }
 

@@ -1,13 +1,22 @@
-import { InvalidArgumentError, LimitExceededError, NoLeasesError } from "../../kernel/errors/errors.ts";
+import {
+  BusClosedError,
+  CallFailedError,
+  InvalidArgumentError,
+  LimitExceededError,
+  NoLeasesError,
+  ObjectMovedError,
+} from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { type FullLimit, isInternal, type ObjectShare, sequenceOf } from "../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../kernel/telemetry/gauges.ts";
 import { spanOf } from "../../kernel/telemetry/span-context.ts";
+import { FOREVER_MS } from "../../kernel/time/clock.ts";
 import { checkBoolean, checkWholeNumber } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import { asPlain } from "../../kernel/values/msgpack.ts";
 import type { Value } from "../../kernel/values/value.ts";
+import { discardReasonOf } from "../../runtime/telemetry/discards.ts";
 import {
   checkMethodOptions,
   checkSignal,
@@ -15,10 +24,12 @@ import {
   toWaitOptions,
 } from "../../runtime/waiting/wait-options.ts";
 import { copyArguments } from "../methods/arguments.ts";
+import { CallOrder, type Place } from "./caller/call-order.ts";
 import { CallRouter } from "./caller/call-router.ts";
 import { CallSpans } from "./caller/call-spans.ts";
 import { objectHandle } from "./caller/handle.ts";
 import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
+import { OpenSends } from "./caller/open-sends.ts";
 import { PidLookup } from "./caller/pid-lookup.ts";
 import { UnhostedTypes } from "./caller/unhosted-types.ts";
 import { Watches } from "./caller/watches.ts";
@@ -60,6 +71,8 @@ const RESERVE = 1 / 8;
 
 /** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
 export class Objects {
+  readonly sends: OpenSends;
+  readonly #order = new CallOrder();
   readonly #cluster: Cluster;
   readonly #hosts = new Map<string, TypeHost>();
   readonly #routes = new Map<string, CallRouter>();
@@ -70,6 +83,7 @@ export class Objects {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+    this.sends = new OpenSends(cluster);
     this.#spans =
       cluster.tracer && new CallSpans(cluster.tracer, (type) => this.#hosts.get(type)?.definition);
     this.#unhosted = new UnhostedTypes(cluster);
@@ -155,9 +169,19 @@ export class Objects {
         nameOfCall({ type: name, key, method }),
       );
       const site = this.#cluster.failures.capture();
-      await caller?.ready();
       const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
-      const waits = caller?.begin({ type: name, key });
+      let place: Place | undefined;
+      let waits: ReturnType<Caller["begin"]> | undefined;
+      if (caller !== undefined) {
+        place = this.#order.reserve({ type: name, key });
+        try {
+          await caller.ready();
+          waits = caller.begin({ type: name, key });
+        } catch (error) {
+          this.#order.fill(place);
+          throw error;
+        }
+      }
       const settings = {
         type: name,
         key,
@@ -173,7 +197,7 @@ export class Objects {
       };
       let answer: Promise<unknown> | undefined;
       try {
-        answer = this.call(settings, encodedArgs, shard, waits?.chain);
+        answer = this.call(settings, encodedArgs, shard, waits?.chain, place);
         return await answer;
       } catch (error) {
         throw this.#cluster.failures.explain(error, site, settings, nameOfCall(settings), spanOf(answer));
@@ -218,12 +242,44 @@ export class Objects {
     args: Value,
     shard = shardOf(settings.type, settings.key),
     chain: readonly CallLink[] = [],
+    reserved?: Place,
   ): Promise<unknown> {
     const { id, key, method, type } = settings;
     const question = [CALL, key, method, asPlain(args.bytes), id, chain] as const;
     const routes = this.#routerFor(type);
     const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
-    return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;
+    const place = reserved ?? this.#order.placeFor(settings, settings.sends !== undefined);
+    const call = new ObjectCall(
+      this.#cluster,
+      routes,
+      shard,
+      settings,
+      question,
+      span,
+      place && ((submit) => this.#order.fill(place, () => submit(this.#routerFor(type)))),
+    );
+    // A call that was refused at once has not used its place.
+    if (place !== undefined) this.#order.fill(place);
+    return call.promise;
+  }
+
+  /** Sends a one-way message. It travels as a call, because replies keep the order across moves. */
+  send(to: Pick<CallSettings, "id" | "key" | "method" | "type">, args: Value, shard?: number): void {
+    const { id, key, method, type } = to;
+    const cluster = this.#cluster;
+    // A backlog that never expires must leave room for calls.
+    const hasRoom = cluster.hasAmpleRoom();
+    const timeoutMs = hasRoom ? FOREVER_MS : cluster.callMs;
+    const answer = this.sends.isClosed
+      ? Promise.reject(new BusClosedError())
+      : this.call({ type, key, method, id, signal: undefined, timeoutMs, sends: this.sends }, args, shard);
+    // Leaving hosts wait for the messages that their `onStop` may have sent.
+    for (const host of this.#hosts.values()) host.onSend(answer);
+    answer.catch((error: unknown) => {
+      const reason = error instanceof ObjectMovedError ? "receiverEnded" : discardReasonOf(error);
+      const why = reason === "timeout" && !hasRoom ? "limit" : reason;
+      cluster.onSendFailed(to, error instanceof CallFailedError ? "threw" : why, error, spanOf(answer));
+    });
   }
 
   /** See `checkShare` in the kernel. @throws LimitExceededError */
@@ -285,9 +341,8 @@ export class Objects {
     return undefined;
   };
 
-  /** Lets leaving hosts wait for a one-way message to an object, which their `onStop` may have sent. */
-  onSend(answer: Promise<unknown>): void {
-    for (const host of this.#hosts.values()) host.onSend(answer);
+  get hasSendBacklog(): boolean {
+    return [...this.#hosts.values()].some(({ sends }) => sends.hasBacklog);
   }
 
   /** During a drain, resolves when every host has stopped taking new shards. */
@@ -326,6 +381,7 @@ export class Objects {
   #readGauges(gauges: Gauges): void {
     this.#cluster.memory.readGauges(gauges);
     this.#watches.readGauges(gauges);
+    gauges.releases({ openObjectSends: this.sends.size });
   }
 
   #clientOf(store: ObjectStore): StoreClient {

@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
-import { BusClosedError } from "../../kernel/errors/errors.ts";
+import { BusClosedError, messageOf } from "../../kernel/errors/errors.ts";
 import { nameOfNode, type Pid } from "../../kernel/ids.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
@@ -10,6 +10,7 @@ import type { NodeParts } from "../../node/assemble-node.ts";
 import { spawnProcess } from "../../node/core.ts";
 import type { Limits } from "../../node/options.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
+import { FOR_SEND } from "../../runtime/calls/pending-calls.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
 import { longPoll } from "../methods/long-poll.ts";
 import type { Cluster, HostView } from "./cluster.ts";
@@ -24,6 +25,10 @@ const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
+const SEND_FAILED_WARNING = "A one-way message to an object failed.";
+const SEND_LOST_WARNING = "A one-way message to an object was refused or got no answer, and may be lost.";
+const SEND_LOST_IN_DRAIN_WARNING =
+  "A one-way message to an object got no answer during the drain, and may be lost.";
 
 export function openObjects(
   node: ClusterNode,
@@ -74,14 +79,19 @@ export function openObjects(
       const stats = leases?.stats();
       return stats !== undefined && stats.reached >= stats.needed;
     },
+    hasOtherNodes: () => machine.nodes().length > 1,
     rejoins: () => machine.rejoins,
     reconnects: () => core.counts.reconnects,
     isUp: (id) => id === node.id || machine.isUp(id),
     call: (pid, question, options, isLongPoll) => callHost(parts, pid, question, options, isLongPoll),
+    ...sendingOf(parts),
+    hasOpenSends: () => objects.sends.size > 0,
+    hasSendBacklog: () => objects.hasSendBacklog,
     settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
     exposeGauges: (read) => exposeGauges(core, read),
   };
-  const objects = new Objects(cluster);
+  const objects: Objects = new Objects(cluster);
+  core.calls.finishSends = (timeoutMs) => objects.sends.close(timeoutMs);
   exposeGauges(core, (gauges) =>
     gauges.releases({ objectMailboxBytes: sumOf(metrics.mailboxBytes().values(), (bytes) => bytes) }),
   );
@@ -105,6 +115,36 @@ function callHost(
   } catch (error) {
     return Promise.reject(markNotStarted(error, signal));
   }
+}
+
+function sendingOf({
+  core,
+  log,
+  messaging,
+}: NodeParts): Pick<Cluster, "callForSend" | "hasAmpleRoom" | "onSendFailed"> {
+  return {
+    callForSend: (pid, question, timeoutMs) => {
+      const request = Value.encode(new Envelope(question), core.message, "message");
+      return messaging.begin(pid, request, {
+        operation: FOR_SEND,
+        subject: undefined,
+        timeoutMs,
+        signal: undefined,
+      });
+    },
+    hasAmpleRoom: () =>
+      core.calls.size < core.limits.pendingCalls / 2 && core.memory.pending.hasRoom(0, 1 / 2),
+    onSendFailed: ({ key, type }, why, error, trace) => {
+      const details = { object: type, key, error: messageOf(error) };
+      if (why === "threw") {
+        core.counts.messages.handlerErrors += 1;
+        log.warn(details, SEND_FAILED_WARNING, trace);
+        return;
+      }
+      const message = core.drainDeadline.isSet ? SEND_LOST_IN_DRAIN_WARNING : SEND_LOST_WARNING;
+      core.discard(core.calls.isStopping ? "stopped" : why, 1, { details, message, trace });
+    },
+  };
 }
 
 function membershipOf(

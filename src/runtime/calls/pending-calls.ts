@@ -10,6 +10,9 @@ import type { SignalledReply } from "./call-signal.ts";
 import { markNotStarted } from "./outcome.ts";
 import type { RemoteCall } from "./remote-call.ts";
 
+/** The `operation` of a call that carries a one-way message, or asks about one. */
+export const FOR_SEND = "one-way message";
+
 /** Follows a call to a name that may move. */
 export interface CallObserver {
   /** Called synchronously when the call fails. If it returns a promise, that becomes the call's result. */
@@ -23,6 +26,7 @@ export class PendingCall extends Wait<unknown> {
   readonly callee: Pid;
   readonly timeoutMs: number;
   readonly isImpatient: boolean;
+  readonly isForSend: boolean;
   /** Undefined if the callee is on this node. */
   remote: RemoteCall | undefined;
   /** Undefined if the callee is on another node. */
@@ -37,6 +41,7 @@ export class PendingCall extends Wait<unknown> {
   constructor(calls: Calls, waits: Waits, callee: Pid, options: WaitOptions, bytes: number) {
     super(waits, options, bytes);
     this.timeoutMs = options.timeoutMs;
+    this.isForSend = options.operation === FOR_SEND;
     const { signal } = options;
     this.#signal = signal;
     this.isImpatient = signal !== undefined && calls.history.began(signal, this.dueAtMs - this.timeoutMs);
@@ -96,6 +101,9 @@ export class PendingCall extends Wait<unknown> {
 export class Calls {
   readonly nowMs: () => number;
   readonly history = new AbortHistory();
+  /** Runs between `beginStop` and `close`, to pass on the one-way messages that travel as calls. Never rejects. */
+  finishSends: ((timeoutMs: number) => Promise<void>) | undefined;
+  #newStopError: (() => BusClosedError) | undefined;
   readonly #waits: Waits;
   readonly #byId: HashTable<number, PendingCall>;
   /** For nodes that have stopped and are not down yet: the id of the last call that reached them. */
@@ -118,6 +126,7 @@ export class Calls {
    */
   begin(callee: Pid, options: WaitOptions, bytes = 0): PendingCall {
     try {
+      if (this.#newStopError !== undefined && options.operation !== FOR_SEND) throw this.#newStopError();
       return new PendingCall(this, this.#waits, callee, options, bytes);
     } catch (error) {
       throw markNotStarted(error, options.signal);
@@ -145,6 +154,20 @@ export class Calls {
       call.remote?.cancel();
       const error = new NodeDownError(node);
       call.reject(call.id > lastReceived ? markNotStarted(error) : error);
+    }
+  }
+
+  get isStopping(): boolean {
+    return this.#newStopError !== undefined;
+  }
+
+  /** Like `close`, but spares the calls for one-way messages. */
+  beginStop(newError: () => BusClosedError): void {
+    this.#newStopError = newError;
+    const calls = this.#byId.values().filter(({ isForSend }) => !isForSend);
+    for (const call of calls.sort((one, other) => one.id - other.id)) {
+      call.remote?.cancel();
+      call.reject(newError());
     }
   }
 

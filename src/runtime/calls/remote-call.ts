@@ -19,9 +19,12 @@ export class RemoteCall {
     this.#message = message;
   }
 
-  /** @throws LimitExceededError */
-  send(): void {
-    this.#outbox.checkCallable(this.#node);
+  /**
+   * @param isForSend true to queue it even for a stalled node, like any one-way message
+   * @throws LimitExceededError
+   */
+  send(isForSend = false): void {
+    if (!isForSend) this.#outbox.checkCallable(this.#node);
     this.#outbox.checkRoom(USER, this.#message, this.#node);
     this.#outbox.sendTo(this.#node, USER, this.#message);
   }

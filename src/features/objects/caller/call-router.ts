@@ -1,8 +1,8 @@
 import { HashTable } from "../../../kernel/collections/hash-table.ts";
-import { CallFailedError, LimitExceededError } from "../../../kernel/errors/errors.ts";
+import { CallFailedError, LimitExceededError, NoSuchProcessError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { ALWAYS_IDLE, type Cancel } from "../../../kernel/time/clock.ts";
-import type { Cluster } from "../cluster.ts";
+import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type CallRequest, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
@@ -36,6 +36,8 @@ export interface RoutedCall {
   readonly signal: AbortSignal | undefined;
   /** Called when the call is sent. From then on it may have started. */
   onSent(owner: Pid): void;
+  /** If the call carries a one-way message, completes and sends the request, and returns its reply. */
+  sendOneWay?(owner: HostView, queueId: number, request: unknown[]): Promise<unknown> | undefined;
   /** For the attempt that has just been sent. */
   readonly sequence?: CallRequest[12];
   /** Called when the host sends the call back without starting it. The call is queued again. */
@@ -214,12 +216,13 @@ export class CallRouter {
       const calls = queue.waiting;
       queue.waiting = [];
       if (calls.length > 1) calls.sort((one, other) => (one.order ?? 0) - (other.order ?? 0));
-      for (const call of calls) if (!call.isDone()) this.#sendCall(call, queue, owner.pid);
+      for (const call of calls) if (!call.isDone()) this.#sendCall(call, queue, owner);
     }
     if (queue.inFlight === 0 && queue.waiting.every((call) => call.isDone())) this.#queues.delete(shard);
   }
 
-  #sendCall(call: RoutedCall, queue: ShardQueue, owner: Pid): void {
+  #sendCall(call: RoutedCall, queue: ShardQueue, host: HostView): void {
+    const owner = host.pid;
     queue.inFlight += 1;
     call.onSent(owner);
     const { request: question, shard } = call;
@@ -228,14 +231,9 @@ export class CallRouter {
       question[0] === CALL
         ? [CALL, question[1], question[2], question[3], question[4], question[5], queue.id, returned]
         : [...question];
-    const ageMs = call.ageMs?.();
-    if (call.sequence !== undefined)
-      request.push(ageMs, undefined, call.span, call.isForOnStop, call.sequence);
-    else if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
-    else if (call.span !== undefined) request.push(ageMs, undefined, call.span);
-    else if (ageMs !== undefined) request.push(ageMs);
-    const options = { timeoutMs: call.remainingMs(), signal: call.signal };
-    this.#cluster.call(owner, request, options).then(
+    const oneWay = call.sendOneWay?.(host, queue.id, request);
+    const reply = oneWay ?? this.#request(call, owner, request);
+    reply.then(
       (answer) => {
         queue.inFlight -= 1;
         const [kind, actual, reported] = answer as HostReply;
@@ -250,12 +248,24 @@ export class CallRouter {
         queue.inFlight -= 1;
         if (!(error instanceof CallFailedError)) queue.unanswered += 1;
         if (call.onError(error)) {
+          // Otherwise a stopping node would retry its own ended host in an endless chain of microtasks.
+          if (oneWay !== undefined && error instanceof NoSuchProcessError) queue.refusedBy = owner;
           queue.waiting.push(call);
           this.#scheduleRetry();
         }
         if (queue.inFlight === 0) this.#send(shard);
       },
     );
+  }
+
+  #request(call: RoutedCall, owner: Pid, request: unknown[]): Promise<unknown> {
+    const ageMs = call.ageMs?.();
+    if (call.sequence !== undefined)
+      request.push(ageMs, undefined, call.span, call.isForOnStop, call.sequence);
+    else if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
+    else if (call.span !== undefined) request.push(ageMs, undefined, call.span);
+    else if (ageMs !== undefined) request.push(ageMs);
+    return this.#cluster.call(owner, request, { timeoutMs: call.remainingMs(), signal: call.signal });
   }
 
   /** Gives the queue a new id. Only safe with no call in flight, or a later call could overtake an earlier one. */

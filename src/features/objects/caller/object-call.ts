@@ -13,12 +13,12 @@ import {
 import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { CallSequence } from "../../../kernel/internal-symbols.ts";
-import { type Cancel, monotonicNow } from "../../../kernel/time/clock.ts";
+import { type Cancel, FOREVER_MS, monotonicNow } from "../../../kernel/time/clock.ts";
 import { Value } from "../../../kernel/values/value.ts";
 import { currentOnStopContext } from "../../../runtime/callbacks/on-stop-context.ts";
 import { setOutcome } from "../../../runtime/calls/outcome.ts";
 import { isUnsentAnswer } from "../../../runtime/calls/reply.ts";
-import type { Cluster } from "../cluster.ts";
+import type { Cluster, HostView } from "../cluster.ts";
 import { TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
   CALL,
@@ -40,6 +40,7 @@ import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 import type { CallRouter, RoutedCall } from "./call-router.ts";
 import type { CallSpan } from "./call-spans.ts";
+import type { OpenSend, OpenSends } from "./open-sends.ts";
 
 export interface CallSettings {
   readonly type: string;
@@ -56,6 +57,8 @@ export interface CallSettings {
   readonly sequence?: CallSequence | undefined;
   /** True if an `onStop` may wait for the call, although it is made outside that hook's context. */
   readonly isForOnStop?: boolean | undefined;
+  /** Given if the call carries a one-way message. */
+  readonly sends?: OpenSends;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -84,10 +87,11 @@ export class ObjectCall implements RoutedCall {
   readonly signal: AbortSignal | undefined;
   readonly span: string | undefined;
   readonly #cluster: Cluster;
-  readonly #routes: CallRouter;
+  #routes: CallRouter;
   readonly #settings: CallSettings;
   readonly #traced: CallSpan | undefined;
   readonly #endsAtMs: number;
+  readonly #send: OpenSend | undefined;
   #resolve: (value: unknown) => void = () => undefined;
   #reject: (error: unknown) => void = () => undefined;
   /**
@@ -106,6 +110,7 @@ export class ObjectCall implements RoutedCall {
   #stopListening: Cancel | undefined;
   #stopWithdrawing: Cancel | undefined;
 
+  /** @param inTurn given if the call must wait for earlier ones before it goes to its router */
   constructor(
     cluster: Cluster,
     routes: CallRouter,
@@ -113,6 +118,7 @@ export class ObjectCall implements RoutedCall {
     settings: CallSettings,
     request: HostRequest,
     traced: CallSpan | undefined,
+    inTurn?: (submit: (routes: CallRouter) => void) => void,
   ) {
     const { signal, timeoutMs } = settings;
     this.#cluster = cluster;
@@ -133,13 +139,33 @@ export class ObjectCall implements RoutedCall {
     this.span = traced?.span.context;
     traced?.span.endWith(this.promise);
     cluster.outgoing.began();
+    this.#send = settings.sends?.add(this);
     if (!cluster.pending.hasRoom(memoryOf(request))) {
       this.fail(cluster.pending.error("Waiting requests take too much memory"));
       return;
     }
-    routes.submit(this);
+    if (inTurn === undefined) routes.submit(this);
+    else this.#submitInTurn(inTurn);
     // Most calls have been sent by now, and the request to the host handles their timeout and abort.
     if (!this.#wasSent && !this.#isDone) this.#wait();
+  }
+
+  #submitInTurn(inTurn: (submit: (routes: CallRouter) => void) => void): void {
+    inTurn((routes) => {
+      // A router without hosts and calls may have been replaced meanwhile.
+      this.#routes = routes;
+      if (!this.#isDone) routes.submit(this);
+    });
+  }
+
+  get hasHosts(): boolean {
+    return this.#routes.hasHosts;
+  }
+
+  sendOneWay(owner: HostView, queueId: number, request: unknown[]): Promise<unknown> | undefined {
+    if (this.#send === undefined) return undefined;
+    request.push(this.ageMs(), undefined, this.span, this.isForOnStop, undefined);
+    return this.#settings.sends?.transmit(this.#send, owner, queueId, request, this.remainingMs());
   }
 
   isDone(): boolean {
@@ -234,6 +260,11 @@ export class ObjectCall implements RoutedCall {
     if (error instanceof CallFailedError)
       this.#traced?.confirm(this.#routes.hasTogether ? [] : [this.#settings.method]);
     const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
+    // Unlike a caller, a sender cannot try again.
+    if (isGone && this.#send !== undefined && error.outcome === "none" && !this.#isDone) {
+      this.onSentBack();
+      return true;
+    }
     if (isGone && this.#settings.id !== undefined && !this.#isDone) {
       this.#wasRepeated = true;
       this.#mayBeSaved = true;
@@ -267,7 +298,8 @@ export class ObjectCall implements RoutedCall {
 
   #timeout(hint: string, blockedBy?: string): TimeoutError {
     const together = this.corrections > 1 ? ` ${TOGETHER_DIFFERS}` : "";
-    return new TimeoutError(this.#name, this.#settings.timeoutMs, [], hint + together, blockedBy);
+    const timeoutMs = this.#send === undefined ? this.#settings.timeoutMs : this.#cluster.callMs;
+    return new TimeoutError(this.#name, timeoutMs, [], hint + together, blockedBy);
   }
 
   fail(error: unknown, outcome: Outcome = this.#wasSent ? "unknown" : "none"): void {
@@ -299,7 +331,18 @@ export class ObjectCall implements RoutedCall {
     this.#stopWithdrawing = ended && whenAborted(ended, () => this.fail(ended.reason));
     if (this.signal?.aborted === true) this.#abort();
     else if (ended?.aborted === true) this.fail(ended.reason);
+    else if (this.#send !== undefined && this.#settings.timeoutMs === FOREVER_MS) this.#waitWhileHosted();
     else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
+  }
+
+  #waitWhileHosted(): void {
+    const { callMs, clock } = this.#cluster;
+    // Hosts that disagree on `together` would send the message back and forth for ever.
+    if (this.corrections > 1 && FOREVER_MS - this.remainingMs() >= callMs) this.#expire();
+    else
+      this.#cancelTimer = clock.after(callMs, () =>
+        this.hasHosts ? this.#waitWhileHosted() : this.#expire(),
+      );
   }
 
   #stopWaiting(): void {
@@ -313,6 +356,7 @@ export class ObjectCall implements RoutedCall {
 
   #end(): void {
     this.#isDone = true;
+    if (this.#send !== undefined) this.#settings.sends?.remove(this.#send);
     this.#stopWaiting();
     // The call may stay in a queue for a few more seconds, so release its arguments now.
     this.request = EMPTY_REQUEST;

@@ -57,12 +57,14 @@ test.each<[string, HostReply[], unknown]>([
   expect(call.mock.calls).toEqual(replies.map(() => ["p", [PROBE, "x", search], { timeoutMs: 2_000 }]));
 });
 
-test("a refused one-way message to an object is counted, but not logged", async () => {
+test("a refused one-way message to an object is counted and logged", async () => {
   const { caller, reply, shells } = await startScripted("undelivered");
   caller.send({ object: "thing", key: "x" }, { call: "run" });
   await reply([FULL, "mailbox", 1]);
   expect(caller.stats().messages).toMatchObject({ undelivered: 1, handlerErrors: 0 });
-  expect(shells.log.filter(({ level }) => level === "warn")).toEqual([]);
+  expect(shells.log.filter(({ level }) => level === "warn")).toMatchObject([
+    { details: { reason: "limit" } },
+  ]);
 });
 
 test.each(["maxObjects", "objectWatches"])(

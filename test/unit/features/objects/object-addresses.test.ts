@@ -66,6 +66,7 @@ test("a message sent to an object is copied, and failed sends are counted", asyn
   expect(await shells.until(c.call({ object: "late", key: "home" }, { call: "todos" }))).toEqual(["milk"]);
   expect(c.stats().messages).toMatchObject({ handlerErrors: 1, undelivered: 1 });
   expect(shells.log.filter(({ level }) => level === "warn")).toMatchObject([
+    { details: { object: "list", key: "home", error: expect.stringContaining('"unknown"') } },
     { details: { object: "list", key: "home", error: expect.stringContaining("no more") } },
   ]);
 });

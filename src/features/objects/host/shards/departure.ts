@@ -10,6 +10,7 @@ import {
 } from "../../host-meta.ts";
 import { FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
+import type { ReceivedSends } from "../received-sends.ts";
 import type { HostMembership } from "./membership.ts";
 import { SERVE_MS, STOP_PAUSE_MS, STOP_ROUNDS } from "./shard-closer.ts";
 
@@ -22,6 +23,11 @@ const TOGETHER_MS = 250;
  * that trickle in would use them all up.
  */
 const LAST_ROUNDS = 8;
+/**
+ * How many times a last host also finishes the one-way messages that have arrived meanwhile. Handlers may send to other objects, but
+ * objects that do so for ever must not hold the drain until its deadline.
+ */
+const SEND_ROUNDS = 3;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
 const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
@@ -31,6 +37,7 @@ const SHARDS_PER_TURN = 16;
 export interface DepartureHost {
   readonly cluster: Cluster;
   readonly table: ObjectTable;
+  readonly sends: ReceivedSends;
   readonly hasOnStop: boolean;
   /** True if some object is running a call or hook, or has an `onStop` to run. */
   readonly hasObjectsToStop: boolean;
@@ -50,7 +57,8 @@ export class Departure {
   readonly #host: DepartureHost;
   readonly #membership: HostMembership;
   readonly #pid: Pid;
-  readonly #beganAtMs: number;
+  /** The start of all time limits. A backlog of one-way messages moves it forward. */
+  #beganAtMs: number;
   /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
   readonly #sends = new Set<Promise<unknown>>();
   #groups: readonly string[] | undefined;
@@ -91,12 +99,13 @@ export class Departure {
 
   /** Resolves when the host may give up its shards. Never rejects. @param exited aborts when the host is gone */
   async run(exited: AbortSignal): Promise<void> {
+    if (this.#membership.isLastHost) this.#host.sends.mark();
     void this.#publishStages(exited);
     // Defer, because a drain notifies all hosts of this node in the same tick.
     await Promise.resolve();
     // Of two hosts that leave together, at least one sees that of the other after a round trip. So they cannot both rely on the
-    // other to take over.
-    if (!this.#membership.isLastHost || this.#hasRemotePeers) await this.notifyPeers();
+    // other to take over. By then, the messages that were sent before the drain have arrived too.
+    if (!this.#membership.isLastHost || this.#host.cluster.hasOtherNodes()) await this.notifyPeers();
     await this.#serveCallers();
     await this.#stopObjects();
     this.#stopsSinceMs = this.#elapsedMs;
@@ -136,7 +145,7 @@ export class Departure {
     const last = this.#finalStop;
     if (last?.isRunning === true) return "stopping";
     if (last !== undefined) return last.rounds < LAST_ROUNDS && hasObjectsToStop ? "waiting" : "idle";
-    if (cluster.isFinishingWork()) return "working";
+    if (cluster.isFinishingWork() || this.#host.sends.hasMarked) return "working";
     return hasObjectsToStop || this.#sends.size > 0 ? "stopping" : "idle";
   }
 
@@ -183,22 +192,33 @@ export class Departure {
     }
   }
 
-  /** As a last host, serves all calls while the handlers and singletons of draining nodes finish. */
+  /** As a last host, serves all calls while the handlers and singletons of draining nodes, and its one-way messages, finish. */
   async #serveCallers(): Promise<void> {
-    const { cluster } = this.#host;
+    const { cluster, sends } = this.#host;
     const mayDrainToo = ({ isAble, isRemote, leaving }: Peer): boolean =>
       isRemote && isAble && leaving === undefined;
     const hasCallers = (): boolean =>
       cluster.isFinishingWork() ||
       this.#isAnyPeer("working") ||
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
-    while (
-      this.#membership.isLastHost &&
-      this.#elapsedMs < FINISH_MS &&
-      !cluster.drainDeadline.hasPassed("calls") &&
-      hasCallers()
-    )
+    // Without a drain, no deadline would end the wait behind a hung call.
+    const closeByMs = this.#beganAtMs + SERVE_MS;
+    let rounds = 0;
+    let mayGetMore = cluster.hasOpenSends();
+    while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
+      const nowMs = monotonicNow(cluster.clock);
+      if (cluster.hasSendBacklog() && (cluster.drainDeadline.isSet || nowMs < closeByMs))
+        this.#beganAtMs = nowMs;
+      if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || hasCallers()))
+        mayGetMore ||= cluster.hasOpenSends();
+      else if (rounds < SEND_ROUNDS && sends.mark()) rounds += 1;
+      // A message may be on its way, or at a host that has yet to say that it is working.
+      else if (mayGetMore) mayGetMore = false;
+      else break;
+      this.publishStage();
       await pause(cluster.clock, POLL_MS);
+    }
+    sends.unmark();
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */

@@ -164,6 +164,7 @@ export class HostMembership {
     this.#hasServed ||= owned.length > 0;
     return {
       hasServed: this.#hasServed,
+      holdsSends: true,
       stateVersion: definition.version ?? 1,
       shards: bitsOf(owned.filter((shard) => !this.#host.isWithdrawn(shard))),
       deployment,

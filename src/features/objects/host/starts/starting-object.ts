@@ -13,6 +13,7 @@ import type { ObjectStart } from "../../eviction/waiting-starts.ts";
 import { type HostReply, NOT_STARTED } from "../../messages.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
+import { isDamage } from "../../stores/damage.ts";
 import { callbackName, isForOnStop } from "../../turn.ts";
 import type { Activation } from "../activation/activation.ts";
 import type { Loader } from "../activation/loader.ts";
@@ -56,7 +57,12 @@ export interface PendingRequest extends QueuedCall {
   /** Undefined if no caller is waiting for a reply. */
   readonly caller?: BlockedCall | undefined;
   /** The latest time to reply before the caller times out, on the monotonic clock. */
-  readonly answerByMs?: number | undefined;
+  answerByMs?: number | undefined;
+  /**
+   * Set for a one-way message without a timeout. It competes for memory like a call with this timeout, but outlasts a slow store
+   * or hook.
+   */
+  readonly renewalMs?: number | undefined;
   readonly span?: Span | undefined;
   isForOnStop?: boolean;
   /** True if the request is still needed. */
@@ -219,6 +225,7 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
 
   add(request: PendingRequest): void {
     this.#requestedAtMs = this.#nowMs();
+    if (request.renewalMs !== undefined) request.answerByMs = this.#requestedAtMs + request.renewalMs;
     this.#enqueue(request);
   }
 
@@ -253,7 +260,9 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
+    const mayYetStart = this.noRoom === undefined && !isDamage(cause);
     for (const request of this.turns.splice(0)) {
+      if (mayYetStart && request.renewalMs !== undefined) request.answerByMs = nowMs + request.renewalMs;
       if (request.answerByMs !== undefined && request.answerByMs <= nowMs)
         request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
       else this.#enqueue(request);

@@ -27,6 +27,8 @@ function setUp(peers: HostView[] = [], stopsMs: number[] = [], hasOnStop = true)
     ...{ clock, drainDeadline, id: "self" },
     roundTrips: { waitMs: ({ minMs }: { minMs: number }) => minMs },
     settled: () => pause(clock, 100),
+    ...{ hasOpenSends: () => false, hasSendBacklog: () => false },
+    hasOtherNodes: () => world.peers.some(({ node }) => node !== "self"),
     isFinishingWork: () => world.isWorking,
     groups: () => ["objects:t", "chat"],
     hosts: (group: string) =>
@@ -36,6 +38,7 @@ function setUp(peers: HostView[] = [], stopsMs: number[] = [], hasOnStop = true)
   };
   const host = {
     ...{ cluster, table, hasOnStop, owned: [7] },
+    sends: { mark: () => false, unmark: () => undefined },
     get hasObjectsToStop() {
       return stopsMs.length > 0 && (hasOnStop || !world.isQuiet);
     },

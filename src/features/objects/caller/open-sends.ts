@@ -1,0 +1,160 @@
+import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import { BusClosedError, NoSuchProcessError } from "../../../kernel/errors/errors.ts";
+import { type Cancel, monotonicNow, pause } from "../../../kernel/time/clock.ts";
+import type { PendingCall } from "../../../runtime/calls/pending-calls.ts";
+import type { Cluster, HostView } from "../cluster.ts";
+import { holdsSends } from "../host-meta.ts";
+import { HELD, type HostReply, VALUE } from "../messages.ts";
+
+/** How many times in `limits.callMs` the node looks for messages to ask about. */
+const CHECKS = 4;
+/** How often a leaving node does. */
+const POLL_MS = 20;
+
+/** The call that carries a one-way message. */
+interface SendCall {
+  readonly hasHosts: boolean;
+  fail(error: unknown): void;
+}
+
+/** A message's request to a host on another node. */
+interface Attempt {
+  readonly serial: number;
+  readonly queueId: number;
+  readonly request: PendingCall;
+  /** When it was sent, or last asked about. */
+  checkedAtMs: number;
+  state: "sent" | "asking" | "held";
+}
+
+export interface OpenSend extends Linked<OpenSend> {
+  readonly call: SendCall;
+  attempt: Attempt | undefined;
+}
+
+/**
+ * This node's unanswered one-way messages to objects. They have no timeout that would reveal a lost request or reply, so the node
+ * asks their hosts whether they still hold them. See `ReceivedSends` for the host's side.
+ */
+export class OpenSends {
+  isClosed = false;
+  readonly #cluster: Cluster;
+  readonly #open = new LinkedList<OpenSend>();
+  #serial = 0;
+  #cancelCheck: Cancel | undefined;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  get size(): number {
+    return this.#open.size;
+  }
+
+  add(call: SendCall): OpenSend {
+    const send: OpenSend = { older: undefined, newer: undefined, list: undefined, call, attempt: undefined };
+    this.#open.push(send);
+    return send;
+  }
+
+  remove(send: OpenSend): void {
+    this.#open.remove(send);
+  }
+
+  /** Sends a message to a host. @param fields a `CallRequest` without its last element */
+  transmit(
+    send: OpenSend,
+    host: HostView,
+    queueId: number,
+    fields: unknown[],
+    timeoutMs: number,
+  ): Promise<unknown> {
+    const { callMs, clock, id } = this.#cluster;
+    const serial = ++this.#serial;
+    const canAsk = holdsSends(host);
+    fields.push(serial);
+    send.attempt = undefined;
+    try {
+      const request = this.#cluster.callForSend(
+        host.pid,
+        fields,
+        canAsk ? timeoutMs : Math.min(timeoutMs, callMs),
+      );
+      if (canAsk && host.node !== id) {
+        send.attempt = { serial, queueId, request, checkedAtMs: monotonicNow(clock), state: "sent" };
+        this.#checkLater();
+      }
+      return request.promise;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** For a drain: resolves when each message so far is answered or held by a host, however long a move takes. */
+  async untilHeld(): Promise<void> {
+    const isUnsure = ({ attempt, call, list }: OpenSend): boolean =>
+      list !== undefined && (attempt?.state !== "held" || attempt.request.settled) && call.hasHosts;
+    for (let sends = [...this.#open].filter(isUnsure); sends.length > 0; sends = sends.filter(isUnsure)) {
+      this.#askAbout(sends, false);
+      await pause(this.#cluster.clock, POLL_MS);
+    }
+  }
+
+  /** For a stop: has the hosts adopt the messages that they hold. Those that none has adopted in time fail. */
+  async close(timeoutMs: number): Promise<void> {
+    const { clock } = this.#cluster;
+    const endsAtMs = monotonicNow(clock) + timeoutMs;
+    while (monotonicNow(clock) < endsAtMs && [...this.#open].some(({ call }) => call.hasHosts)) {
+      this.#askAbout(this.#open, true);
+      await pause(clock, Math.min(POLL_MS, endsAtMs - monotonicNow(clock)));
+    }
+    this.isClosed = true;
+    this.#cancelCheck?.();
+    for (const { call } of this.#open) call.fail(new BusClosedError());
+  }
+
+  #checkLater(): void {
+    const { callMs, clock } = this.#cluster;
+    this.#cancelCheck ??= clock.after(callMs / CHECKS, () => {
+      this.#cancelCheck = undefined;
+      this.#askAbout(this.#open, false, monotonicNow(clock) - callMs);
+      if (this.size > 0) this.#checkLater();
+    });
+  }
+
+  #askAbout(sends: Iterable<OpenSend>, adopts: boolean, checkedByMs = Number.POSITIVE_INFINITY): void {
+    const byQueue = new Map<number, [Attempt, ...Attempt[]]>();
+    for (const { attempt } of sends) {
+      if (attempt === undefined || attempt.request.settled) continue;
+      if (attempt.state === "asking" || attempt.checkedAtMs > checkedByMs) continue;
+      attempt.state = "asking";
+      const others = byQueue.get(attempt.queueId);
+      if (others === undefined) byQueue.set(attempt.queueId, [attempt]);
+      else others.push(attempt);
+    }
+    for (const attempts of byQueue.values()) void this.#ask(attempts, adopts);
+  }
+
+  /** The question follows the messages, and its answer follows their replies. So an unanswered message that is not held is lost. */
+  async #ask(attempts: readonly [Attempt, ...Attempt[]], adopts: boolean): Promise<void> {
+    const cluster = this.#cluster;
+    const [{ queueId, request }] = attempts;
+    let oldest: number | undefined;
+    try {
+      const answer = await cluster.callForSend(request.callee, [HELD, queueId, adopts], cluster.callMs)
+        .promise;
+      oldest = ((answer as HostReply)[1] as number | undefined) ?? Number.POSITIVE_INFINITY;
+    } catch (error) {
+      // After other errors the question is repeated, until failure detection ends the requests.
+      if (error instanceof NoSuchProcessError) oldest = Number.POSITIVE_INFINITY;
+    }
+    const nowMs = monotonicNow(cluster.clock);
+    for (const attempt of attempts) {
+      attempt.state = oldest === undefined ? "sent" : "held";
+      if (oldest === undefined) continue;
+      attempt.checkedAtMs = nowMs;
+      if (attempt.serial < oldest) attempt.request.expire();
+      else if (adopts) attempt.request.resolve([VALUE, undefined]);
+    }
+  }
+}

@@ -1,0 +1,111 @@
+import { HashTable } from "../../../kernel/collections/hash-table.ts";
+import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import { callerOf } from "../../../runtime/processes/handler-context.ts";
+import type { HandlerContext } from "../../../runtime/types.ts";
+import type { Cluster } from "../cluster.ts";
+import { FULL, type HostReply, NO_METHOD, NOT_OWNER, NOT_STARTED, PARTLY_SAVED, VALUE } from "../messages.ts";
+import type { Key } from "../store.ts";
+import type { CallResult } from "./incoming-call.ts";
+
+/** A one-way message that this host has not answered yet. */
+export class ReceivedSend implements Linked<ReceivedSend> {
+  older: ReceivedSend | undefined;
+  newer: ReceivedSend | undefined;
+  list: LinkedList<ReceivedSend> | undefined;
+  /** Undefined while the message waits for its shard. */
+  call: { readonly isWaiting: boolean } | undefined;
+  /** True if its sender has stopped, so that this node must pass it on when the object moves. */
+  isAdopted = false;
+
+  constructor(
+    readonly key: Key,
+    readonly serial: number,
+    readonly context: HandlerContext,
+  ) {}
+}
+
+/** The one-way messages that a host holds. The mailboxes that they wait in limit their number. See `OpenSends` for the sender's side. */
+export class ReceivedSends {
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  /** By the id of the sender's queue. */
+  readonly #queues = new HashTable<number, LinkedList<ReceivedSend>>();
+  #marked: ReceivedSend[] = [];
+
+  constructor(cluster: Cluster, type: string) {
+    this.#cluster = cluster;
+    this.#type = type;
+  }
+
+  /** Holds the message until `result` settles. Returns the reply for its sender. */
+  hold(send: ReceivedSend, queueId: number, result: CallResult): CallResult {
+    if (!(result instanceof Promise)) return result;
+    let queue = this.#queues.get(queueId);
+    if (queue === undefined) {
+      queue = new LinkedList();
+      this.#queues.set(queueId, queue);
+    }
+    queue.push(send);
+    return result.then(
+      (reply) => {
+        this.#release(send, queueId);
+        if (Array.isArray(reply)) this.#reportRefusal(send, reply as unknown as HostReply);
+        // A sender that has missed the news of the adoption must not send the message again.
+        return send.isAdopted ? [VALUE, undefined] : reply;
+      },
+      (error: unknown) => {
+        this.#release(send, queueId);
+        this.#reportRefusal(send, [PARTLY_SAVED, error]);
+        throw error;
+      },
+    );
+  }
+
+  /** Answers `HELD`. It is async, so that it cannot overtake the reply to a message that has just been released. */
+  async oldestOf(queueId: number, adopts: boolean): Promise<HostReply> {
+    const queue = this.#queues.get(queueId);
+    if (adopts) for (const send of queue ?? []) send.isAdopted = true;
+    return [VALUE, queue?.oldest?.serial];
+  }
+
+  /** Notes the messages that are held now, for a last host to finish. Returns false if there are none. */
+  mark(): boolean {
+    this.#marked = this.#queues.values().flatMap((queue) => [...queue]);
+    return this.#marked.length > 0;
+  }
+
+  unmark(): void {
+    this.#marked = [];
+  }
+
+  /** True if a marked message has no answer yet. */
+  get hasMarked(): boolean {
+    while (this.#marked.length > 0 && this.#marked.at(-1)?.list === undefined) this.#marked.pop();
+    return this.#marked.length > 0;
+  }
+
+  /** True if a marked message has not begun. */
+  get hasBacklog(): boolean {
+    return (
+      this.#marked.findLast(({ call, list }) => list !== undefined && call?.isWaiting !== false) !== undefined
+    );
+  }
+
+  #release(send: ReceivedSend, queueId: number): void {
+    if (send.list?.size === 1) this.#queues.delete(queueId);
+    send.list?.remove(send);
+  }
+
+  /** Reports what the sender would, if it is gone. */
+  #reportRefusal({ context, isAdopted, key }: ReceivedSend, [kind, detail]: HostReply): void {
+    const cluster = this.#cluster;
+    const sender = callerOf(context)?.node ?? cluster.id;
+    // A sender that has cancelled its message has reported it too.
+    if (isAdopted ? kind === NOT_OWNER : cluster.isUp(sender) || !context.isAwaited()) return;
+    const to = { type: this.#type, key };
+    if (kind === NOT_STARTED || kind === PARTLY_SAVED) cluster.onSendFailed(to, "threw", detail);
+    else if (kind === FULL) cluster.onSendFailed(to, "limit", `The limit ${detail} is reached.`);
+    else if (kind === NO_METHOD) cluster.onSendFailed(to, "noReceiver", "The object has no such method.");
+    else cluster.onSendFailed(to, "receiverEnded", "The object has stopped, and the sender is gone.");
+  }
+}

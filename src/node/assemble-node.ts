@@ -148,7 +148,7 @@ export function assembleNode(deps: NodeDependencies, hooks: NodeHooks): NodePart
   const leases = makeLeases(core, settings.leases, deadlines, log, (scope, change) => {
     scopes.get(scope)?.strictNames.streams.emit(change.name, change);
   });
-  const messaging = new Messaging(core, leases, deadlines, log);
+  const messaging = new Messaging(core, leases, deadlines);
   const leaseListing = new LeaseListing(core, leases, {
     maxPayload: () => connection.maxPayload,
     callNode: (...call) => messaging.callNode(...call),
@@ -265,7 +265,7 @@ function makeCore(
     },
     processes: () => processes,
     leases: () => late?.leases,
-    onRefused: (process, delivery) => late?.messaging.receiver.refuse(process, delivery),
+    onRefused: (...refusal) => late?.messaging.receiver.refuse(...refusal),
     onEnded: () => late?.scopes.processEnded(),
   });
   const processes: ProcessTable = new ProcessTable(id, host, counts, limits.processes);

@@ -38,7 +38,7 @@ interface NodeProcessHostOptions {
   processes(): ProcessTable;
   /** Returns undefined if no lease servers are configured. */
   leases(): Leases | undefined;
-  onRefused(process: LocalProcess, delivery: Delivery): void;
+  onRefused(process: LocalProcess, delivery: Delivery, isEndedByProgram: boolean): void;
   /** Called once an ended process has lost its names and memberships. */
   onEnded(): void;
 }
@@ -93,8 +93,8 @@ export class NodeProcessHost implements ProcessHost<LocalProcess> {
     this.#options.discard(isOwn ? "noReceiver" : reason, messages, { details: { pid } });
   }
 
-  refused(process: LocalProcess, delivery: Delivery): void {
-    this.#options.onRefused(process, delivery);
+  refused(process: LocalProcess, delivery: Delivery, isEndedByProgram: boolean): void {
+    this.#options.onRefused(process, delivery, isEndedByProgram);
   }
 
   expired(): void {

@@ -31,8 +31,6 @@ const HANDLER_GRACE_MS = 10_000;
 const START_GRACE_MS = 30_000;
 /** In a drain, how often a holder checks for running methods, and how long it waits for them if it has a successor. */
 const METHOD_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
-/** How long a draining node waits for its peers to see that a job has stopped. */
-const RETURN_WAIT = { minMs: 2_000, roundTrips: 2 } as const;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
@@ -247,8 +245,7 @@ export class Candidate<T> implements Singleton {
     const end = (): void => abortInEmptyContext(stopping);
     const { process } = role;
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
-    process.onEnd(end);
-    process.onEnd(() => role.refuseHeld());
+    process.onEnd((discardReason) => role.processEnded(discardReason));
     const leave = (): void => {
       this.#updateStatus({ available: false });
       // What the next holder can handle must not take time from `stop`.
@@ -287,7 +284,7 @@ export class Candidate<T> implements Singleton {
     stopping.signal.addEventListener("abort", () => {
       this.#updateStatus({ runs: false, stops: true });
       this.#context.receiver.stopJob(role.process, this.#name, role.takeRouted());
-      if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#untilMessagesReturned();
+      if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#context.receiver.awaitLateMessages();
     });
     if (lost.aborted || this.#leaving.signal.aborted) abortInEmptyContext(stopping);
     try {
@@ -298,13 +295,6 @@ export class Candidate<T> implements Singleton {
       await hold.release();
       onLost();
     }
-  }
-
-  /** Peers send to the job until they see it stop. A draining node must stay until it has returned those messages. */
-  async #untilMessagesReturned(): Promise<void> {
-    const timeoutMs = this.#core.roundTrips.waitMs(RETURN_WAIT);
-    await this.#node.settled({ timeoutMs }).catch(() => {});
-    await this.#node.flushed(asInternal({ timeoutMs })).catch(() => {});
   }
 
   async #run(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {

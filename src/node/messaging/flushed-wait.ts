@@ -1,3 +1,4 @@
+import { capTimeout, FOREVER_MS, monotonicNow } from "../../kernel/time/clock.ts";
 import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { Shell } from "../shell.ts";
 
@@ -31,4 +32,22 @@ export class FlushedWait extends Wait<void> {
       },
     );
   };
+}
+
+/**
+ * Like `FlushedWait`, but the timeout starts when the held sends have left, because they have limits of their own. The bus then
+ * also gets as much time for their backlog as that took to build up.
+ */
+export async function flushAfterHeld(
+  shell: Shell,
+  options: WaitOptions,
+  held: Promise<unknown>,
+): Promise<void> {
+  const { clock, waits } = shell.parts.core;
+  const beganAtMs = monotonicNow(clock);
+  const wait = new Wait<void>(waits, { ...options, timeoutMs: FOREVER_MS });
+  void held.then(() => wait.resolve());
+  await wait.promise;
+  const timeoutMs = capTimeout(options.timeoutMs + Math.round(monotonicNow(clock) - beganAtMs));
+  await new FlushedWait(shell, { ...options, timeoutMs }, undefined).promise;
 }

@@ -1,9 +1,8 @@
 import { NodeDownError, NoSuchNameError, NoSuchProcessError } from "../../kernel/errors/errors.ts";
 import { makePid, type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { isInternal, isUrgent } from "../../kernel/internal-symbols.ts";
-import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { PidParser } from "../../kernel/pid-parser.ts";
-import { capTimeout } from "../../kernel/time/clock.ts";
+import { capTimeout, monotonicNow } from "../../kernel/time/clock.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
 import type { Caller } from "../../runtime/calls/caller.ts";
@@ -68,15 +67,15 @@ export class Messaging {
       }
     | undefined;
 
-  constructor(core: NodeCore, leases: Leases | undefined, deadlines: Deadlines, log: LogLimiter) {
+  constructor(core: NodeCore, leases: Leases | undefined, deadlines: Deadlines) {
     this.#core = core;
     const transport: Transport = {
       send: (route, { from, span, value }) => this.#deliver(route.pid, value, from, span, route),
       call: (route, { caller, value }, wait, observer) =>
         this.#begin(route.pid, value, caller, wait, route, observer),
-      close: (route) => this.#closeRoute(route),
+      close: (route, timeoutMs) => this.#closeRoute(route, timeoutMs),
     };
-    this.senders = new NameSenders({ core, deadlines, log, transport }, leases);
+    this.senders = new NameSenders({ core, deadlines, transport }, leases);
     this.receiver = new RouteReceiver(core, leases, this.senders);
   }
 
@@ -185,6 +184,22 @@ export class Messaging {
     return this.begin(makePid(node, NODE_SERIAL), value, wait).promise;
   }
 
+  /**
+   * Lets the messages to names move on, when the node stops gracefully. Never rejects.
+   *
+   * @param released resolves when lookups no longer find this node
+   */
+  async finish(released: Promise<void> | undefined): Promise<void> {
+    const { clock, drainDeadline, limits, machine, self } = this.#core;
+    const leftMs = (): number => drainDeadline.endsAtMs - monotonicNow(clock);
+    if (drainDeadline.isSet && this.receiver.hasStrictSenders && leftMs() > 0) {
+      await released;
+      const peers = machine.nodes().flatMap(({ id }) => (id === self || machine.isSuspect(id) ? [] : id));
+      await this.receiver.awaitLateMessages(peers);
+    }
+    await this.senders.finish(Math.min(limits.callMs, leftMs()));
+  }
+
   #resolve(to: Address, path: string): Target {
     const { machine } = this.#core;
     if (isStrict(to)) {
@@ -200,13 +215,14 @@ export class Messaging {
       : machine.names(scope)?.whereis(name)?.pid;
   }
 
-  async #closeRoute({ id, node, pid }: HolderRoute): Promise<boolean> {
-    const { limits, self } = this.#core;
+  async #closeRoute({ id, node, pid }: HolderRoute, timeoutMs: number): Promise<boolean> {
+    const { self } = this.#core;
     const request: CloseRequest = { kind: "closeRoute", route: id, serial: serialOfPid(pid) };
     // The refusal that closes the route is still being handled, and must be queued before any other.
     await undefined;
-    if (node === self) return this.receiver.closeRoute(node, request);
-    return (await this.callNode(node, request, limits.callMs)) === true;
+    if (node === self)
+      return new Promise((resolve) => this.receiver.closeRoute(node, request, () => resolve(true)));
+    return (await this.callNode(node, request, timeoutMs)) === true;
   }
 
   /** Calls the target. Also returns the pid that replied, which for a routed name is not known in advance. */

@@ -1,10 +1,24 @@
 import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
+import { LimitExceededError } from "../../kernel/errors/errors.ts";
+import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
 import { type Deferred, deferred, Wait, type WaitOptions, type Waits } from "../../runtime/waiting/waits.ts";
-import type { OutgoingCall, OutgoingSend } from "./types.ts";
+import type { NodeCore } from "../core.ts";
+import type { OutgoingCall, OutgoingSend, ReturnedSend } from "./types.ts";
 
 /** The memory overhead of one held send. */
-const SEND_BYTES = 192;
+export const SEND_BYTES = 192;
+
+/** True if a message was refused only because other messages fill the outbox. */
+export function isOutboxFull({ outbox }: NodeCore, error: unknown): boolean {
+  return error instanceof LimitExceededError && error.limit === "outboundBytes" && outbox.queuedBytes > 0;
+}
+
+/** Reports a send that does not fit. `send` has already returned, so the error cannot be thrown. */
+export function discardOverLimit({ discard }: NodeCore, error: unknown): void {
+  const message = "Messages to a name that has moved were dropped, because they exceed a limit.";
+  discard("limit", 1, { details: { error }, message });
+}
 
 export type Held = HeldSend | HeldCall;
 
@@ -18,14 +32,31 @@ export class HeldSend implements Linked<Held> {
   readonly bytes: number;
   readonly sinceMs: number;
   readonly isReturned: boolean;
+  readonly wasQueued: boolean;
+  readonly #budget: ByteBudget;
   /** Resolves when the message has been sent or dropped. */
   done: Deferred<void> | undefined;
 
-  constructor(message: OutgoingSend, nowMs: number, isReturned: boolean) {
-    this.isReturned = isReturned;
+  /** @throws LimitExceededError */
+  constructor(message: OutgoingSend | ReturnedSend, nowMs: number, budget: ByteBudget) {
+    this.isReturned = "wasQueued" in message;
+    this.wasQueued = "wasQueued" in message && message.wasQueued;
     this.message = message;
     this.bytes = SEND_BYTES + message.value.bytes.length;
     this.sinceMs = nowMs;
+    this.#budget = budget;
+    // Unlike `hasRoom`, this refuses an oversized message even if nothing is held.
+    if (!budget.allows(budget.used + this.bytes))
+      throw budget.error(
+        "Too many messages are waiting for the lookup of a strict name, or for a singleton to move",
+      );
+    budget.take(this.bytes);
+  }
+
+  remove(): void {
+    this.list?.remove(this);
+    this.done?.resolve();
+    this.#budget.release(this.bytes);
   }
 }
 
@@ -74,6 +105,11 @@ export class HeldMessages {
 
   get first(): Held | undefined {
     return this.#returned.oldest ?? this.#unsent.oldest;
+  }
+
+  get hasSends(): boolean {
+    for (const held of this) if (held instanceof HeldSend) return true;
+    return false;
   }
 
   add(held: Held, isReturned: boolean): void {

@@ -1,5 +1,6 @@
 import type { Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import {
+  BusClosedError,
   NodeDownError,
   NoSuchNameError,
   NoSuchProcessError,
@@ -7,13 +8,12 @@ import {
 } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
-import { exponentialBackoff } from "../../kernel/random.ts";
-import { monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
+import { capTimeout, monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
 import { NotHolderError } from "../../runtime/calls/reply.ts";
 import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import type { DiscardReason } from "../../runtime/telemetry/counts.ts";
 import {
   callerTimeoutMs,
   deferred,
@@ -24,30 +24,52 @@ import {
 import type { NodeCore } from "../core.ts";
 import { missingNameHint } from "../messaging/addressing.ts";
 import { RETRY_MS } from "../strict/limits.ts";
-import { type Held, HeldCall, type HeldCallOwner, HeldMessages, HeldSend } from "./held-messages.ts";
+import {
+  discardOverLimit,
+  type Held,
+  HeldCall,
+  type HeldCallOwner,
+  HeldMessages,
+  HeldSend,
+  isOutboxFull,
+} from "./held-messages.ts";
 import type { HolderFinder } from "./holder-finder.ts";
 import { HolderRoute } from "./route.ts";
-import type { JobDirectory, JobView, OutgoingCall, OutgoingSend, RoutedName, Transport } from "./types.ts";
+import {
+  type Facts,
+  isStarting,
+  type Outcome,
+  type SenderLimits,
+  SenderMachine,
+  type SenderState,
+} from "./sender-machine.ts";
+import type {
+  JobDirectory,
+  JobView,
+  OutgoingCall,
+  OutgoingSend,
+  ReturnedSend,
+  RoutedName,
+  Transport,
+} from "./types.ts";
 
-/** A backlog shrinks by this many messages per turn of the event loop. All at once, it would stall the node. */
-const MESSAGES_PER_TURN = 1_000;
-/** A waiting sender looks for the holder this often, in case a change came without an event. */
-const RECHECK_MS = 500;
-/** A send waits this long for a holder, or `limits.drainMs` if that is longer. */
-const MIN_HOLD_MS = 60_000;
 /** Nodes before 0.5.0 refuse calls only when their process reaches them or ends. A closing route waits this long for that. */
 const LATE_REFUSAL_MS = 1_000;
 
 const DROPPED_WARNING = "Messages to a singleton were dropped, because no node took the job over in time.";
+const NO_SUCCESSOR_WARNING =
+  "Queued messages were dropped, because their name has lost its holder and got no other.";
 
 /** What the senders of one node share. */
 export interface SenderContext {
   readonly core: NodeCore;
   readonly deadlines: Deadlines;
-  readonly log: LogLimiter;
+  readonly limits: SenderLimits;
   readonly transport: Transport;
   /** The memory of held sends. Held calls count as pending requests. */
   readonly budget: ByteBudget;
+  /** The memory of sends that have come back, which must not compete with new ones. */
+  readonly returnedBudget: ByteBudget;
   /** The senders that hold messages. */
   readonly busy: Set<NameSender>;
   readonly byRoute: Map<number, NameSender>;
@@ -57,7 +79,7 @@ export interface SenderContext {
 
 /**
  * Sends this node's messages to one name, in order. While the holder is known, they go straight to it. Otherwise they wait in one
- * queue, to which a former holder also returns what it has not begun.
+ * queue, to which a former holder also returns what it has not begun. `SenderMachine` decides what they wait for.
  */
 export class NameSender implements HeldCallOwner, Linked<NameSender> {
   older: NameSender | undefined;
@@ -68,27 +90,23 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   readonly #context: SenderContext;
   /** Undefined if the name is not strict. */
   readonly #finder: HolderFinder | undefined;
+  readonly #machine: SenderMachine;
   #route: HolderRoute | undefined;
-  #isBusy = false;
-  /** True once the held messages have had to wait for a singleton's next run. */
-  #awaitsJob = false;
-  /** The last process that the held messages went to or waited for. */
-  #awaited: Pid | undefined;
-  /** The process that last refused a message. */
-  #former: Pid | undefined;
-  /** A holder that refuses again and again, because its grant is late, gets the messages less and less often. */
-  #refusals = 0;
-  #retryAtMs = 0;
   #wake: (() => void) | undefined;
 
   constructor(context: SenderContext, name: RoutedName, finder: HolderFinder | undefined) {
     this.#context = context;
     this.name = name;
     this.#finder = finder;
+    this.#machine = new SenderMachine(name.isStrict, context.limits);
   }
 
   get isIdle(): boolean {
-    return !this.#isBusy && (this.#route?.pendingCalls ?? 0) === 0;
+    return this.#machine.state.kind === "direct" && (this.#route?.pendingCalls ?? 0) === 0;
+  }
+
+  get delaysDrain(): boolean {
+    return this.#nowMs() < this.#machine.history.delaysDrainUntilMs && this.held.hasSends;
   }
 
   /** The node that may still return sends. */
@@ -105,9 +123,8 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   /** @throws LimitExceededError */
   send(message: OutgoingSend): void {
     const route = this.#directRoute();
-    if (route === undefined) this.#holdSend(message, false);
-    else if (!this.#context.transport.send(route, message))
-      this.#context.core.counts.messages.undelivered += 1;
+    if (route === undefined) this.#hold(new HeldSend(message, this.#nowMs(), this.#context.budget), false);
+    else if (!this.#context.transport.send(route, message)) this.#context.core.discard("noReceiver");
   }
 
   /** @throws if the call cannot start */
@@ -117,16 +134,21 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     return this.#transmitCall(route, call, call.wait);
   }
 
-  /** Takes back a send that the current route has refused. Returns false if it comes too late. @throws LimitExceededError */
-  takeBack(message: OutgoingSend): boolean {
+  /** Takes back a send that the current route has refused. Returns false if it comes too late. */
+  takeBack(message: ReturnedSend): boolean {
     if (this.#route === undefined || !this.#onRefusal(this.#route)) return false;
-    this.#holdSend(message, true);
+    this.#holdRefused(message, true);
     return true;
+  }
+
+  /** Takes over a send that this node has refused, and whose sender has left. */
+  forward(message: ReturnedSend): void {
+    this.#holdRefused(message, false);
   }
 
   /** Fails the held messages, and forgets the route. */
   close(newError: () => Error): void {
-    this.#fail(this.held.arrivals, newError);
+    this.#fail(this.held.arrivals, newError, "stopped");
     this.#dropRoute();
     this.#wake?.();
   }
@@ -136,8 +158,9 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     const blockedBy = this.job?.stopping.length
       ? `The callback stop (${subject}) has not finished.`
       : undefined;
-    const hint = this.#awaitsJob ? ` It waited for a node to run the ${subject}.` : "";
-    const ofLookup = this.#awaitsJob ? undefined : this.#finder?.timeoutError(wait);
+    const { hasAwaitedJob } = this.#machine.history;
+    const hint = hasAwaitedJob ? ` It waited for a node to run the ${subject}.` : "";
+    const ofLookup = hasAwaitedJob ? undefined : this.#finder?.timeoutError(wait);
     return ofLookup ?? new TimeoutError(formatOperation(wait), callerTimeoutMs(wait), [], hint, blockedBy);
   }
 
@@ -149,13 +172,12 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   /** Returns the route for a new message, or undefined if the message must wait. */
   #directRoute(): HolderRoute | undefined {
-    if (this.#isBusy) return undefined;
+    if (this.#machine.state.kind !== "direct") return undefined;
     const { job } = this;
     const pid = this.#knownHolder(job);
     if (pid === undefined || job?.stopping.includes(pid) === true) return undefined;
     const route = this.#route ?? this.#openRoute(pid);
-    // The backlog of a move goes on growing in the next holder's mailbox until its job has started.
-    if (route.mark.wasHeld && job?.hasStarted !== false) route.mark = { route: route.id, wasHeld: false };
+    route.markBacklog(isStarting(job));
     return route.pid === pid && route.state === "open" ? route : undefined;
   }
 
@@ -164,16 +186,15 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     return this.#context.core.machine.names(this.name.scope)?.whereis(this.name.name)?.pid;
   }
 
-  #holdSend(message: OutgoingSend, isReturned: boolean): void {
-    const { budget } = this.#context;
-    const held = new HeldSend(message, this.#nowMs(), isReturned);
-    // Unlike `hasRoom`, this refuses an oversized message even if nothing is held.
-    if (!budget.allows(budget.used + held.bytes))
-      throw budget.error(
-        "Too many messages are waiting for the lookup of a strict name, or for a singleton to move",
-      );
-    budget.take(held.bytes);
-    this.#hold(held, isReturned);
+  #holdRefused(message: ReturnedSend, isOwn: boolean): void {
+    const nowMs = this.#nowMs();
+    try {
+      const held = new HeldSend(message, nowMs, this.#context.returnedBudget);
+      this.#machine.sendReturned(nowMs, message.wasQueued);
+      this.#hold(held, isOwn);
+    } catch (error) {
+      discardOverLimit(this.#context.core, error);
+    }
   }
 
   #holdCall(call: OutgoingCall, timeoutMs: number, isReturned: boolean): Promise<unknown> {
@@ -188,49 +209,85 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   #hold(held: Held, isReturned: boolean): void {
     this.held.add(held, isReturned);
-    if (!this.#isBusy) void this.#sendHeld();
+    const { kind } = this.#machine.state;
+    if (this.#machine.held()) void this.#sendHeld();
+    // A call does not sit out a pause that is meant for sends.
+    else if (held instanceof HeldCall && (kind === "vacant" || kind === "lookupFailed")) this.#wake?.();
   }
 
   /** Runs until no message is held. Never rejects. */
   async #sendHeld(): Promise<void> {
-    this.#isBusy = true;
+    const { first } = this.held;
     this.#context.busy.add(this);
     // A refusal can come in the middle of a process's exit, when its name is not released yet.
-    if (this.#route?.state === "closing") await undefined;
-    for (let arrivalsAtFlush = this.held.arrivals; this.held.first !== undefined; ) {
-      const { arrivals } = this.held;
-      const { job } = this;
-      let pid = this.#knownHolder(job) ?? (job?.runsOn.length === 0 ? job.stopping[0] : undefined);
-      if (pid === undefined && this.#finder !== undefined) {
-        try {
-          pid = await this.#finder.lookUp(job, this.#lookupWait());
-        } catch (error) {
-          this.#fail(arrivals, () => error);
-          continue;
-        }
-        if (this.held.first === undefined) break;
-        // The job has moved during the lookup, so the result may be out of date.
-        if (this.job !== job && !(pid && this.job?.runsOn.includes(nodeOfPid(pid)))) continue;
-      }
-      if (this.#mustAwaitJob(pid)) await this.#untilChange(RECHECK_MS);
-      // Messages that came during a lookup need a later one, because the name may have got a holder before they were sent.
-      else if (pid === undefined) this.#fail(arrivals, () => this.#noHolderError());
-      else if (!this.#leaveFormerRoute(pid)) await this.#untilChange(RECHECK_MS);
-      else if (pid === this.#former && this.#nowMs() < this.#retryAtMs)
-        await this.#untilChange(Math.ceil(this.#retryAtMs - this.#nowMs()));
-      else {
-        this.#flush(
-          this.#route ?? this.#openRoute(pid),
-          MESSAGES_PER_TURN + this.held.arrivals - arrivalsAtFlush,
+    if (this.#route?.state === "closing" || (first instanceof HeldSend && first.isReturned)) await undefined;
+    for (let outcome: Outcome | undefined; this.held.first !== undefined; ) {
+      const step = this.#actOn(this.#machine.next(this.#facts(), outcome));
+      outcome = step instanceof Promise ? await step : step;
+    }
+    this.#machine.emptied();
+    this.#context.busy.delete(this);
+  }
+
+  #facts(): Facts {
+    const { drainDeadline, machine } = this.#context.core;
+    const { job } = this;
+    const route = this.#route;
+    return {
+      nowMs: this.#nowMs(),
+      arrivals: this.held.arrivals,
+      holder: this.#knownHolder(job),
+      job,
+      route,
+      isRouteSuspect: route !== undefined && machine.isSuspect(route.node),
+      isRouteLeaving: route !== undefined && (!machine.isUp(route.node) || machine.isLeaving(route.node)),
+      isDraining: drainDeadline.isSet,
+    };
+  }
+
+  #actOn(state: SenderState): Promise<Outcome | undefined> | Outcome | undefined {
+    switch (state.kind) {
+      case "direct":
+      case "holding":
+        return undefined;
+      case "lookingUp":
+        return this.#lookUp(state.began.job);
+      case "lookupFailed":
+      case "vacant": {
+        const keepsSends = this.#fail(state.upTo, () =>
+          state.kind === "vacant" ? this.#noHolderError() : state.error,
         );
-        arrivalsAtFlush = this.held.arrivals;
-        if (this.held.first !== undefined) await this.#untilChange(0);
+        return keepsSends ? this.#untilChange(state.waitMs) : undefined;
+      }
+      case "free":
+        this.#fail(state.upTo, () => this.#noHolderError(), "noReceiver");
+        return undefined;
+      case "closingRoute":
+        this.#leaveRoute();
+        return this.#untilChange(state.waitMs);
+      case "awaitingJob":
+      case "backingOff":
+      case "awaitingRoom":
+        return this.#untilChange(state.waitMs);
+      case "sending": {
+        const route = this.#routeTo(state.pid);
+        route.markBacklog(state.isBacklog);
+        return this.#flush(route, state.count) ?? (this.held.first && this.#untilChange(0));
       }
     }
-    this.#isBusy = false;
-    this.#awaitsJob = false;
-    this.#awaited = undefined;
-    this.#context.busy.delete(this);
+  }
+
+  async #lookUp(job: JobView | undefined): Promise<Outcome> {
+    try {
+      const pid = await this.#finder?.lookUp(job, this.#lookupWait());
+      return {
+        kind: "answered",
+        pid,
+        isUp: pid !== undefined && this.#context.core.machine.isUp(nodeOfPid(pid)),
+      };
+    } catch (error) {
+      return { kind: "failed", error };
+    }
   }
 
   /** One lookup serves all held messages, so it may take as long as the one with the most time. */
@@ -239,7 +296,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     const ofSends = {
       operation: "send",
       subject: this.name.name,
-      timeoutMs: this.#context.core.limits.callMs,
+      timeoutMs: this.#context.limits.lookupMs,
     };
     let longest: WaitOptions | undefined;
     for (const held of this.held) {
@@ -251,18 +308,10 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     return longest ?? ofSends;
   }
 
-  #mustAwaitJob(pid: Pid | undefined): boolean {
-    const { job } = this;
-    if (job === undefined) return false;
-    const mustWait = pid === undefined ? job.hasCandidate : job.stopping.includes(pid);
-    this.#awaitsJob ||= mustWait;
-    if (mustWait) this.#awaited = pid ?? this.#awaited;
-    return mustWait;
-  }
-
   #noHolderError(): Error {
     const { isStrict, name, scope } = this.name;
-    if (!isStrict && this.#awaited !== undefined) return new NoSuchProcessError(this.#awaited);
+    const { awaited } = this.#machine.history;
+    if (!isStrict && awaited !== undefined) return new NoSuchProcessError(awaited);
     const hint = isStrict
       ? " It was looked up among the strict names."
       : missingNameHint(this.#context.core, name, scope);
@@ -270,45 +319,48 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   }
 
   /** Waits until the singleton's candidates or the route change, or for `ms`. Then drops the sends that have waited too long. */
-  async #untilChange(ms: number): Promise<void> {
-    const { core, deadlines, jobs } = this.#context;
+  async #untilChange(ms: number): Promise<undefined> {
+    const { deadlines, jobs } = this.#context;
     const { promise, resolve } = deferred<void>();
     const timer = new Deadline(deadlines, resolve);
-    const endWatch = this.#awaitsJob ? jobs?.watch(this.name.name, resolve) : undefined;
+    const endWatch = this.#machine.history.hasAwaitedJob ? jobs?.watch(this.name.name, resolve) : undefined;
     timer.set(ms);
     this.#wake = resolve;
     await promise;
     timer.cancel();
     endWatch?.();
-    const oldestMs = this.#nowMs() - Math.max(MIN_HOLD_MS, core.limits.drainMs);
+    const nowMs = this.#nowMs();
     for (const held of this.held) {
       if (held instanceof HeldCall) continue;
-      if (held.sinceMs > oldestMs) return;
-      this.#dropSend(held);
+      if (!this.#machine.hasExpired(held.sinceMs, nowMs)) return;
+      this.#discard(held, "timeout");
     }
   }
 
-  #flush(route: HolderRoute, count: number): void {
+  #flush(route: HolderRoute, count: number): Outcome | undefined {
     const { core, transport } = this.#context;
-    if (this.#awaitsJob || this.#awaited !== undefined) route.mark = { route: route.id, wasHeld: true };
     for (let sent = 0; sent < count && route.state === "open"; sent += 1) {
       const held = this.held.first;
       if (held === undefined) break;
       try {
         if (held instanceof HeldSend) {
-          this.#removeSend(held);
-          if (!transport.send(route, held.message)) core.counts.messages.undelivered += 1;
+          if (transport.send(route, held.message)) held.remove();
+          else this.#discard(held, "nodeDown");
           continue;
         }
         const leftMs = held.dueAtMs - this.#nowMs();
         if (leftMs <= 0) held.expire();
         else held.resolve(this.#transmitCall(route, held.call, stepOf(held.call.wait, leftMs)));
       } catch (error) {
-        // `send` has already returned, so a full outbox can only be counted.
-        if (held instanceof HeldSend) core.counts.messages.undelivered += 1;
-        else held.reject(error);
+        if (held instanceof HeldCall) held.reject(error);
+        else if (isOutboxFull(core, error)) return { kind: "outboxFull", sent };
+        else {
+          held.remove();
+          core.discard("limit", 1, { details: { error } });
+        }
       }
     }
+    return undefined;
   }
 
   #transmitCall(route: HolderRoute, call: OutgoingCall, wait: WaitOptions): Promise<unknown> {
@@ -333,34 +385,58 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   /** Returns false if the refused message can no longer be put back in its place. */
   #onRefusal(route: HolderRoute): boolean {
     if (route !== this.#route || route.state === "closed") return false;
+    route.refusals += 1;
     if (route.state !== "open") return true;
-    this.#refusals = route.pid === this.#former ? this.#refusals + 1 : 0;
-    this.#former = route.pid;
-    this.#awaited = route.pid;
-    this.#retryAtMs = this.#nowMs() + exponentialBackoff(RETRY_MS, this.#refusals);
+    this.#machine.routeRefused(route.pid, this.#nowMs());
     this.#finder?.invalidate();
-    void this.#closeRoute(route);
+    this.#leaveRoute();
     return true;
   }
 
-  /** Returns false while the route to a former holder may still return messages, which must go first. */
-  #leaveFormerRoute(pid: Pid): boolean {
-    const route = this.#route;
-    if (route === undefined || (route.state === "open" && route.pid === pid)) return true;
-    if (route.state === "open") void this.#closeRoute(route);
-    const isHanging = route.node !== nodeOfPid(pid) && this.#context.core.machine.isSuspect(route.node);
-    if (route.state === "closing" && !isHanging) return false;
+  #routeTo(pid: Pid): HolderRoute {
+    if (this.#route?.state === "open" && this.#route.pid === pid) return this.#route;
+    this.#leaveRoute();
     this.#dropRoute();
-    return true;
+    return this.#openRoute(pid);
+  }
+
+  #leaveRoute(): void {
+    if (this.#route?.state === "open") void this.#closeRoute(this.#route);
   }
 
   async #closeRoute(route: HolderRoute): Promise<void> {
     route.state = "closing";
-    const isConfirmed = await this.#context.transport.close(route).catch(() => undefined);
+    const isConfirmed = await this.#askToClose(route);
     if (isConfirmed === false && route.pendingCalls > 0)
       await waitAtMost(this.#context.core.clock, LATE_REFUSAL_MS, route.untilIdle());
     route.state = isConfirmed === true ? "closed" : "unconfirmed";
     this.#wake?.();
+  }
+
+  /**
+   * The request follows the route's sends, and the answer follows those that come back. So it is repeated until the holder's node
+   * is silent, or has returned nothing for `holdMs`. It then resolves with undefined.
+   */
+  async #askToClose(route: HolderRoute): Promise<boolean | undefined> {
+    const { core, deadlines, limits, transport } = this.#context;
+    const beganAtMs = this.#nowMs();
+    for (let progressAtMs = beganAtMs, seen = 0; this.#nowMs() - progressAtMs < limits.holdMs; ) {
+      // Each request joins the back of the queues, so it needs more time than the last.
+      const timeoutMs = core.limits.callMs + Math.min(limits.holdMs, this.#nowMs() - beganAtMs);
+      try {
+        return await transport.close(route, capTimeout(timeoutMs));
+      } catch (error) {
+        // A node that stops can make no calls, so it waits only while messages keep coming back.
+        if (error instanceof BusClosedError && seen === route.refusals) break;
+      }
+      if (route.refusals > seen) progressAtMs = this.#nowMs();
+      seen = route.refusals;
+      const isSilent = !core.machine.isUp(route.node) || core.machine.isSuspect(route.node);
+      if (isSilent || !route.hasCarriedSends || route !== this.#route) break;
+      // A full outbox fails the request at once.
+      await new Promise<void>((resolve) => new Deadline(deadlines, resolve).set(RETRY_MS.last));
+    }
+    return undefined;
   }
 
   #openRoute(pid: Pid): HolderRoute {
@@ -376,26 +452,28 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     this.#route = undefined;
   }
 
-  /** Fails the held messages that were among the first `arrivals`. */
-  #fail(arrivals: number, newError: () => unknown): void {
+  /** Fails the calls among the first `upTo` arrivals. With a reason, it discards those sends too. Returns true if it keeps any. */
+  #fail(upTo: number, newError: () => unknown, reason?: DiscardReason): boolean {
+    let keepsSends = false;
     for (const held of this.held) {
-      if (held.arrival > arrivals) continue;
-      if (held instanceof HeldSend) this.#dropSend(held);
-      else held.reject(newError());
+      if (held.arrival > upTo) continue;
+      if (held instanceof HeldCall) held.reject(newError());
+      else if (reason === undefined) keepsSends = true;
+      else this.#discard(held, reason);
     }
+    return keepsSends;
   }
 
-  #dropSend(held: HeldSend): void {
-    const { core, log } = this.#context;
-    this.#removeSend(held);
-    core.counts.messages.undelivered += 1;
-    if (this.#awaitsJob) log.warn({ singleton: this.name.name }, DROPPED_WARNING);
-  }
-
-  #removeSend(held: HeldSend): void {
-    held.list?.remove(held);
-    held.done?.resolve();
-    this.#context.budget.release(held.bytes);
+  #discard(held: HeldSend, reason: DiscardReason): void {
+    const { discard } = this.#context.core;
+    const { isStrict, name } = this.name;
+    held.remove();
+    if (this.#machine.history.hasAwaitedJob)
+      discard(reason, 1, { details: { singleton: name }, message: DROPPED_WARNING });
+    else {
+      const message = reason === "noReceiver" && held.wasQueued ? NO_SUCCESSOR_WARNING : undefined;
+      discard(reason, 1, { details: isStrict ? { strictName: name } : { singleton: name }, message });
+    }
   }
 
   #nowMs(): number {

@@ -22,6 +22,8 @@ export class HolderRoute {
   /** Goes with the next message. */
   mark: RouteMark;
   hasCarriedSends = false;
+  /** How many messages the holder has refused. */
+  refusals = 0;
   pendingCalls = 0;
   #onIdle: (() => void) | undefined;
 
@@ -32,6 +34,10 @@ export class HolderRoute {
     this.node = nodeOfPid(pid);
     this.holding = holding;
     this.strictKey = holding && keyOf(holding.scope, holding.name);
+  }
+
+  markBacklog(wasHeld: boolean): void {
+    if (this.mark.wasHeld !== wasHeld) this.mark = { route: this.id, wasHeld };
   }
 
   callSettled(): void {

@@ -17,6 +17,12 @@ export interface OutgoingSend {
   readonly span: string | undefined;
 }
 
+/** A send that a former holder has refused. */
+export interface ReturnedSend extends OutgoingSend {
+  /** True if it was in the mailbox of a process that the program has not ended. Its loss then causes a warning. */
+  readonly wasQueued: boolean;
+}
+
 export interface OutgoingCall {
   readonly value: Value;
   readonly caller: Caller;
@@ -32,7 +38,7 @@ export interface Transport {
   /** @throws if the call cannot start */
   call(route: HolderRoute, call: OutgoingCall, wait: WaitOptions, observer: CallObserver): PendingCall;
   /** Has the holder's node return the messages that have not begun. Resolves with false if its version cannot do that. */
-  close(route: HolderRoute): Promise<boolean>;
+  close(route: HolderRoute, timeoutMs: number): Promise<boolean>;
 }
 
 /** What a singleton's candidates have published. A new object replaces it after each change. */

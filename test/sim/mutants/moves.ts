@@ -10,7 +10,13 @@ export const MOVES: readonly Mutant[] = [
   {
     name: "moves: a sender does not wait for a singleton's next holder",
     tier: "moves",
-    edits: [{ file: "src/node/routes/name-sender.ts", find: "? job.hasCandidate", replace: "? false" }],
+    edits: [
+      {
+        file: "src/node/routes/sender-machine.ts",
+        find: "facts.job?.hasCandidate === true",
+        replace: "false",
+      },
+    ],
     detectedBy: [INVARIANT_GRACEFUL_MOVE_LOSES_NOTHING],
     seeds: 100,
   },
@@ -33,8 +39,8 @@ export const MOVES: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/routes/route-receiver.ts",
-        find: "if (origin === undefined) return false;",
-        replace: "if (origin === undefined || strictKey !== undefined) return false;",
+        find: "if (origin === undefined) return;",
+        replace: "if (origin === undefined || (strictKey !== undefined && reply === undefined)) return;",
       },
     ],
     detectedBy: [INVARIANT_MESSAGES_REACH_NEW_HOLDER],

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./fixture.ts";
 
-test("messages to a lease-backed name count as undelivered when the send queue is full", async () => {
+test("D1: held sends to a strict name wait for room in the outbox", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });
@@ -25,7 +25,7 @@ test("messages to a lease-backed name count as undelivered when the send queue i
   await new Promise((resolve) => setImmediate(resolve));
   process.off("unhandledRejection", note);
   expect(unhandled).toEqual([]);
-  expect(b.stats().messages.undelivered - before).toBe(6);
-  expect(got).toHaveLength(2);
+  expect(b.stats().messages.undelivered - before).toBe(0);
+  expect(got).toHaveLength(8);
   b.send({ strictName: "nobody" }, new Uint8Array(9_000));
 });

@@ -280,7 +280,8 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
   });
 
   test("a dependent library can emit type declarations that refer to ClusterNode", async () => {
-    const source = `import { type ClusterNode, defineService } from "rollcall";
+    const source = `import { type ClusterNode, defineService, type Protocol, type RegistryDefinition } from "rollcall";
+export const namesOf = <P extends Protocol>(node: ClusterNode, names: RegistryDefinition<"names", P>) => node.names.of(names);
 export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => 1, echo: <T,>(_: unknown, x: T) => x } });
 export const callsGenericMethod = (node: ClusterNode) => node.service(Prices).echo("hello");
 export const parts = (node: ClusterNode) => ({ ...node.stats(), spawn: node.spawn, singleton: node.singleton });

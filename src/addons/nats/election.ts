@@ -126,13 +126,13 @@ export class Election {
       return this.#become("standby");
     }
     if (!subscriber.isOpen || !this.#isElected()) return;
-    for (const group of silent) if (group.generation !== queue.generation) group.retire();
+    for (const group of silent) if (group.generation !== queue.generation) group.retire(last !== undefined);
     const fence = this.#newFence();
     this.#reading = { queue, fence };
     this.#announce({ generation: queue.generation });
     await subscriber.subscribe([{ ...this.#route, queue: queue.name }], fence);
     let hasRoom = true;
-    for (const route of queue.probeRoutes(() => fence.shut()))
+    for (const route of queue.probeRoutes((isBoundary) => fence.retire(isBoundary)))
       hasRoom &&= await subscriber.subscribeIfAllowed(route);
     const cannotAnswer = !hasRoom || (subscriber.isOpen && (await queue.probe()) === "refused");
     if (cannotAnswer && subscriber.isOpen) {
@@ -145,9 +145,11 @@ export class Election {
   async #stopReading(): Promise<void> {
     await this.#subscriber.unsubscribe();
     const isDone = (): boolean =>
-      this.#reading?.fence.isEmpty !== false || !this.#parts.roundTrips.isConnected;
+      this.#reading?.fence.isEmpty !== false ||
+      this.#reading.fence.isShut ||
+      !this.#parts.roundTrips.isConnected;
     await this.#subscriber.until(isDone, HELD_MS);
-    this.#reading?.fence.shut();
+    this.#reading?.fence.end();
     this.#reading = undefined;
     this.#announce({});
   }

@@ -13,16 +13,20 @@ export class Fence {
   #bytes = 0;
   #hasNoGap: () => boolean;
   #isChecking = false;
-  #isShut = false;
+  /** Once shut, a fence only holds messages. Once ended, it drops them. */
+  #state: "open" | "shut" | "ended" = "open";
+  /** The socket on which this node was last known to be the reader. */
+  #socketId: string;
 
   constructor(roundTrips: ServerRoundTrips, logDrop: (reason: string, details: object) => void) {
     this.#roundTrips = roundTrips;
     this.#logDrop = logDrop;
     this.#hasNoGap = roundTrips.watch();
+    this.#socketId = roundTrips.socketId;
   }
 
   get isShut(): boolean {
-    return this.#isShut;
+    return this.#state !== "open";
   }
 
   get isEmpty(): boolean {
@@ -31,8 +35,8 @@ export class Fence {
 
   add(deliver: () => void, bytes: number): void {
     this.#roundTrips.heard();
-    if (this.#isShut) this.#logDrop(REPLACED, {});
-    else if (this.isEmpty && this.#hasNoGap()) deliver();
+    if (this.#state === "ended") this.#logDrop(REPLACED, {});
+    else if (!this.isShut && this.isEmpty && this.#hasNoGap()) deliver();
     else if (this.#held.length >= HELD_MESSAGES || this.#bytes >= HELD_BYTES) this.#logDrop(REPLACED, {});
     else {
       this.#held.push({ deliver, bytes });
@@ -45,28 +49,48 @@ export class Fence {
     return this.#held.splice(0).length;
   }
 
-  /** Drops the held messages, and all later ones. */
+  /** Stops delivering. The held messages stay, because the bus can report a successor before its notice has been read. */
   shut(): void {
-    this.#isShut = true;
+    if (this.#state === "open") this.#state = "shut";
+  }
+
+  /** Handles a successor's notice. If it `isBoundary`, the successor has got no message that came before it. */
+  retire(isBoundary: boolean): void {
+    // The notice of an earlier successor may have been lost in a reconnect.
+    if (isBoundary && this.#socketId === this.#roundTrips.socketId) this.#release(this.#held.length);
+    this.end();
+  }
+
+  /** Drops the held messages, and all later ones. */
+  end(): void {
+    this.#state = "ended";
     for (const _ of this.#held.splice(0)) this.#logDrop(REPLACED, {});
   }
 
   /** After a gap, delivers the held messages unless `findSuccessor` finds one. */
   async check(findSuccessor: () => Promise<boolean>): Promise<void> {
-    if (this.#isChecking || this.#isShut || (this.isEmpty && this.#hasNoGap())) return;
+    if (this.#isChecking || this.isShut) return;
+    if (this.isEmpty && this.#hasNoGap()) {
+      this.#socketId = this.#roundTrips.socketId;
+      return;
+    }
     this.#isChecking = true;
     try {
       if (!(await this.#roundTrips.ping())) return;
       const [hasNoGap, checked] = [this.#roundTrips.watch(), this.#held.length];
       if (await findSuccessor()) return this.shut();
-      if (!(await this.#roundTrips.ping())) return;
+      if (!(await this.#roundTrips.ping()) || this.isShut) return;
       this.#hasNoGap = hasNoGap;
-      for (const { bytes, deliver } of this.#held.splice(0, hasNoGap() ? this.#held.length : checked)) {
-        this.#bytes -= bytes;
-        deliver();
-      }
+      this.#release(hasNoGap() ? this.#held.length : checked);
     } finally {
       this.#isChecking = false;
+    }
+  }
+
+  #release(count: number): void {
+    for (const { bytes, deliver } of this.#held.splice(0, count)) {
+      this.#bytes -= bytes;
+      deliver();
     }
   }
 }

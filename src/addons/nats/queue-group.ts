@@ -66,19 +66,31 @@ export class QueueGroup {
     return { queue: silent.at(-1)?.next ?? this, silent };
   }
 
-  /** A frozen reader finds this notice when it thaws, even if its successor has gone by then. */
-  retire(): void {
-    this.#parts.connection.publish(this.#subject, RETIRED);
+  /**
+   * A frozen reader finds this notice when it thaws, even if its successor has gone by then. Call it just before subscribing: a
+   * reader on the same server then knows that the successor has got nothing from before the notice.
+   *
+   * @param sawReader false if this node has seen no reader of the feed
+   */
+  retire(sawReader: boolean): void {
+    // A node of 0.4.0 may have replaced a later generation already, without a notice.
+    const isFirst = sawReader || this.generation === 0;
+    // Not in the body, which 0.5.0 compares.
+    this.#parts.connection.publish(this.#subject, RETIRED, isFirst ? { reply: this.#serverSubject } : {});
+  }
+
+  get #serverSubject(): string {
+    return PROBE_PREFIX + this.#parts.connection.info?.server_id;
   }
 
   /** Every reader also answers for generation 0, because a node that starts during a split knows no other. */
-  probeRoutes(onRetired: () => void): Route[] {
+  probeRoutes(onRetired: (isBoundary: boolean) => void): Route[] {
     const { connection } = this.#parts;
     return [...new Set([this.#subject, PROBE_PREFIX + this.#feedId])].map((subject) => ({
       subject,
       handle: (message) => {
         if (message.string() === RETIRED) {
-          if (subject === this.#subject) onRetired();
+          if (subject === this.#subject) onRetired(message.reply === this.#serverSubject);
         } else if (!connection.isClosed() && !connection.isDraining())
           message.respond(`reading ${this.generation}`);
       },

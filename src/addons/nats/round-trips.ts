@@ -28,6 +28,12 @@ export class ServerRoundTrips {
     return this.#connection.info !== undefined && this.#unanswered < MAX_UNANSWERED;
   }
 
+  /** Changes with each reconnect. */
+  get socketId(): string {
+    const { info } = this.#connection;
+    return `${info?.server_id} ${info?.client_id}`;
+  }
+
   /** Returns a function that says whether there has been a recent round trip at all times since this call. */
   watch(): () => boolean {
     const gaps = this.#gaps;

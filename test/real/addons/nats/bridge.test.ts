@@ -19,7 +19,7 @@ import { openTelemetry } from "../../../../src/otel.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
-import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 
 const CONFIG = `max_payload: 65536
 no_auth_user: node
@@ -454,6 +454,37 @@ function testBridge(open: typeof connect | typeof connectV3): void {
       expect(got.toSorted((left, right) => left - right)).toEqual(range(100));
     },
   );
+
+  test.each([
+    ["delivers its backlog if its successor is on the same", 0, range(200)],
+    ["drops its backlog if its successor is on another", 1, range(200).slice(100)],
+  ])("a reader that thaws %s server (guarantee B10)", async (_, index, expected) => {
+    await using cluster = await startNatsCluster({ size: 2 });
+    await using proxy = await TcpProxy.start(cluster.servers[0]?.port ?? 0);
+    const bus = natsBus({ servers: `127.0.0.1:${proxy.port}` });
+    const port = cluster.servers[index]?.port ?? 0;
+    const reader = await start({ port: proxy.port, node: { name: "a", bus, failureDetection } });
+    const node = { name: "b", bus: natsBus({ servers: `127.0.0.1:${port}` }), failureDetection };
+    const standby = await start({ port, node });
+    const got: number[] = [];
+    const collect = (index: unknown) => index !== undefined && got.push(Number(index));
+    const intake = await reader.bridge.feed("orders", "orders", collect);
+    await standby.bridge.feed("orders", "orders", (index) => collect(index) || void hold());
+    proxy.stall();
+    for (const index of range(100)) standby.connection.publish("orders", String(index));
+    await eventually(() => {
+      standby.connection.publish("orders");
+      return held.length > 0;
+    });
+    for (const index of range(100)) standby.connection.publish("orders", String(100 + index));
+    await eventually(() => got.length >= 100);
+    proxy.heal();
+    await reader.connection.flush();
+    await intake.close();
+    await Promise.all(nodes.map((node) => node.stop()));
+    expect(got.toSorted((left, right) => left - right)).toEqual(expected);
+    expect(log.join()).toContain("another node may have delivered it");
+  });
 
   test("a feed needs one free subscription, on a standby too (guarantee B13)", { tags: "slow" }, async () => {
     await using small = await NatsServer.start({ config: "max_subscriptions: 1" });

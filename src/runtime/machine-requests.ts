@@ -12,7 +12,7 @@ import { type Queueable, REQUEST_WEIGHT, type RequestQueue } from "./overload/re
 import { WAIT_BYTES, Wait, type WaitOptions, type Waits } from "./waiting/waits.ts";
 
 /** Any answer except an error, which rejects the request instead. */
-type SuccessAnswer = Exclude<Answer, { kind: "error" }>;
+export type SuccessAnswer = Exclude<Answer, { kind: "error" }>;
 
 /** A request's memory in addition to its `Wait`: the caller's suspended function while queued, then the machine's state too. */
 const QUEUED_BYTES = 768;

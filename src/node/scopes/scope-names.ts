@@ -122,6 +122,7 @@ export class ScopeNames implements Names {
     const begin = (wait: WaitOptions) => {
       const pid = options?.pid === undefined ? undefined : toPid(options.pid);
       this.#waiting.endPause(name);
+      this.#updates.writeOwn(name, pid);
       this.#waiting.turns.recordRelease(name);
       return (
         requests.rejectIfFull(wait) ??
@@ -216,6 +217,7 @@ export class ScopeNames implements Names {
     const resolver = resolve === undefined ? 0 : resolvers.add(resolve);
     const scope = this.#scope;
     const takeover = wait.operation === "reregister";
+    if (!keepsMeta) this.#updates.writeOwn(name, takeover ? undefined : pid);
     const answer = requests.submit(wait, (request) => ({
       kind: "register",
       request,

@@ -272,3 +272,74 @@ describe("many updates of one name", () => {
       expect(codes).toEqual(times(3, () => "NODE_DOWN"));
     }));
 });
+
+describe("updates of a name that moves (guarantee N5)", () => {
+  const append = (item: number) => (meta: unknown) => [...(Array.isArray(meta) ? meta : []), item];
+
+  test.each([
+    ["transfer", 600_000],
+    ["transfer", 100],
+    ["reregister", 600_000],
+  ] as const)("keep their order across a %s between any nodes, with %i ms to wait", (move, timeoutMs) =>
+    withHeldName(async (sim, a, b) => {
+      for (const updater of [a, b])
+        for (const to of sim.nodes)
+          for (const mover of sim.nodes) {
+            await a.names.reregister("n", a.spawn(), { meta: [] });
+            await a.settled();
+            const updates: Promise<unknown>[] = [];
+            const update = () =>
+              updates.push(updater.names.update("n", append(updates.length), { timeoutMs }));
+            times(30, update);
+            const moved = mover.names[move]("n", to.spawn().pid).then(update);
+            for (; updates.length < 50; await sim.sleep(1)) update();
+            await moved;
+            await Promise.all(updates);
+            const meta = updater.names.whereis<number[]>("n")?.meta ?? [];
+            expect(meta).toEqual([...updates.keys()].slice(move === "transfer" ? 0 : meta[0]));
+          }
+    }),
+  );
+
+  /** Moves the name to a process on `b`, while `a` hangs with the first of these updates unanswered. */
+  async function takeFromHungHolder(
+    sim: Simulation,
+    a: ClusterNode,
+    b: ClusterNode,
+    ...changes: ((meta: unknown) => unknown)[]
+  ) {
+    sim.pause(a);
+    const older = Promise.all(changes.map((change) => codeOf(b.names.update("n", change, PATIENT))));
+    const holder = b.spawn();
+    const moved = codeOf(b.names.reregister("n", holder, { ...PATIENT, meta: [] }));
+    while (b.names.whereis("n")?.pid !== holder.pid) await sim.sleep(10);
+    return { holder, moved, older };
+  }
+
+  test.each(["resume", "kill"] as const)("go on in order while a former holder hangs, until its %s", (end) =>
+    withHeldName(async (sim, a, b) => {
+      const { moved, older } = await takeFromHungHolder(sim, a, b, append(0), append(1));
+      if (end === "kill") await moved;
+      const update = b.names.update("n", append(2), end === "kill" ? PATIENT : { timeoutMs: 100 });
+      expect(await Promise.race([update, sim.sleep(100)])).toMatchObject({ meta: [1, 2] });
+      sim[end](a);
+      expect(await older).toEqual([end === "kill" ? "NODE_DOWN" : "OK", "OK"]);
+      expect(b.names.whereis("n")?.meta).toEqual([1, 2]);
+    }),
+  );
+
+  test.each(["exit", "unregister", "register", "reregister"] as const)(
+    "a new holder's %s does not overtake its own updates",
+    (command) =>
+      withHeldName(async (sim, a, b) => {
+        const { holder, older } = await takeFromHungHolder(sim, a, b, append(0));
+        const own = Promise.all([1, 2].map((item) => b.names.update("n", append(item))));
+        if (command === "exit") holder.exit();
+        else if (command === "unregister") await b.names.unregister("n");
+        else await b.names[command]("n", holder, { ...PATIENT, meta: [9] });
+        expect(await own).toMatchObject([{ meta: [1] }, { meta: [1, 2] }]);
+        sim.resume(a);
+        await older;
+      }),
+  );
+});

@@ -1,7 +1,7 @@
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { type Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
 import { NodeDownError, NoSuchNameError, TimeoutError } from "../../kernel/errors/errors.ts";
-import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import { countdown } from "../../kernel/time/clock.ts";
 import { syncResult } from "../../kernel/user-code.ts";
 import type { Value } from "../../kernel/values/value.ts";
@@ -146,10 +146,10 @@ export class NameUpdates {
     const writeEarly = () => this.#writeEarly(update);
     update.isOwn = holder !== undefined;
     holder?.onEnd(writeEarly);
-    const former = update.list?.oldest?.sentTo?.node;
+    const former = update.list?.oldest?.sentTo;
     let cancelTimer: (() => void) | undefined;
-    if (former !== undefined && former !== current.node) {
-      const isSuspect = machine.nodes().some(({ id, state }) => id === former && state === "suspect");
+    if (former !== undefined && former.node !== current.node) {
+      const isSuspect = machine.nodes().some(({ id, state }) => id === former.node && state === "suspect");
       cancelTimer = clock.after(isSuspect ? 0 : update.leftMs() / 2, () => this.#pass(update.name, former));
     }
     return () => {
@@ -160,9 +160,10 @@ export class NameUpdates {
   }
 
   /** Lets the queue go on without the writes that a former holder has not answered. They may have been applied, so they still wait. */
-  #pass(name: string, former: NodeId): void {
+  #pass(name: string, former: Registration): void {
     for (const update of this.#queues.get(name) ?? []) {
-      if (update.sentTo?.node !== former) return;
+      // Not by node, because the name may have moved back there.
+      if (update.sentTo?.revision !== former.revision) return;
       this.#remove(update);
     }
   }
@@ -232,7 +233,8 @@ export class NameUpdates {
       next = next.newer
     ) {
       const { change, leftMs, turn } = next;
-      if (turn?.settled !== false) continue;
+      // An update that is writing alone may still conflict, so those behind it must wait.
+      if (turn?.settled !== false) break;
       timeoutMs = Math.max(timeoutMs, leftMs());
       try {
         last = this.#apply(change, last === undefined ? current.meta : last.get());

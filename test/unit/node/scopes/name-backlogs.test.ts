@@ -301,6 +301,18 @@ describe("updates of a name that moves (guarantee N5)", () => {
     }),
   );
 
+  test("keep their order in a long backlog while the name moves back and forth", () =>
+    withHeldName(async (sim, a, b, c) => {
+      const updates: Promise<unknown>[] = [];
+      const moves: Promise<unknown>[] = [];
+      for (let index = 0; index < 300; index += 1, await sim.sleep(3)) {
+        updates.push(b.names.update("n", increment, { timeoutMs: 500 }).then(({ meta }) => meta));
+        if (index % 30 === 0) moves.push(a.names.transfer("n", (index % 60 === 0 ? c : a).spawn().pid));
+      }
+      await Promise.all(moves);
+      expect(await Promise.all(updates)).toEqual(times(300, increment));
+    }));
+
   /** Moves the name to a process on `b`, while `a` hangs with the first of these updates unanswered. */
   async function takeFromHungHolder(
     sim: Simulation,

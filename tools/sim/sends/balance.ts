@@ -7,7 +7,7 @@ import {
   INVARIANT_REPORTS_ARE_TRUE,
 } from "./invariants.ts";
 import { EXCEPTIONS, type Message } from "./ledger.ts";
-import { isObject } from "./plan.ts";
+import { travelsAsCall } from "./plan.ts";
 import type { SendSimulation } from "./simulation.ts";
 
 /** The counters of each node's `stats()`, which itself throws once the node has stopped. */
@@ -18,8 +18,10 @@ function countsByNode({ endpoints }: SendSimulation): (readonly [string, Counts]
 }
 
 export function countReported(world: SendSimulation): number {
+  // A send to an object or service that meets a full mailbox also counts as undelivered, on its sender.
+  const countsTwice = travelsAsCall(world.sendPlan.address);
   return countsByNode(world).reduce(
-    (sum, [, { messages }]) => sum + messages.undelivered + messages.mailboxFull + messages.tooEarly,
+    (sum, [, { messages }]) => sum + messages.undelivered + (countsTwice ? 0 : messages.mailboxFull) + messages.tooEarly,
     0,
   );
 }
@@ -75,8 +77,7 @@ function isCountable({ sendPlan }: SendSimulation, { exceptions, location }: Mes
 function checkReasons(world: SendSimulation, fail: (invariant: string, seen: string) => never): void {
   const { ledger, sendPlan, warnedNodes } = world;
   // A send to an object or service is reported if its confirmation is missing, although it may have been handled.
-  const isConfirmed = isObject(sendPlan.address) || sendPlan.address === "service";
-  const reportable = isConfirmed ? ledger.accepted : [...ledger.unhandled];
+  const reportable = travelsAsCall(sendPlan.address) ? ledger.accepted : [...ledger.unhandled];
   const totals = new Map<string, number>();
   for (const [name, { discarded }] of countsByNode(world))
     for (const [reason, count] of Object.entries({ ...discarded })) {

@@ -1,3 +1,4 @@
+import { sumOf } from "../../../src/kernel/telemetry/gauges.ts";
 import type { NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Ledger, Message } from "./ledger.ts";
 import { AMPLE_DEADLINE_MS, isFixed, isJob, isObject, type SendTestPlan } from "./plan.ts";
@@ -5,6 +6,8 @@ import { AMPLE_DEADLINE_MS, isFixed, isJob, isObject, type SendTestPlan } from "
 export const CALL_MS = 5_000;
 /** How long a held send waits for a holder. */
 export const HOLD_MS = 60_000;
+/** How long an object that moves waits for its running method, and for its last save. */
+const OBJECT_MOVE_MS = 10_000;
 /** Time until all nodes know that a receiver has come or gone. */
 const NEWS_MS = 1_000;
 /** The last part of a drain, in which it cuts work short to meet its deadline. */
@@ -25,6 +28,7 @@ export class ExceptionTracker {
   /** The latest holder of each key. */
   readonly #terms = new Map<string, { readonly signal: AbortSignal; readonly movesUntilMs: number }>();
   #hasMoved = false;
+  #wasFull = false;
   #faultyUntilMs = 0;
 
   constructor(plan: SendTestPlan, cluster: SimulatedCluster, ledger: Ledger) {
@@ -34,16 +38,29 @@ export class ExceptionTracker {
   }
 
   onAccepted(message: Message): void {
-    const { address, concurrency } = this.#plan;
+    const { address } = this.#plan;
     const { exceptions, key } = message;
     const isFree = address === "strictName" && this.#terms.get(key)?.signal.aborted !== false;
     if (isFree || !this.#hasHost) exceptions.add("noReceiver");
     if (this.#cluster.nowMs < this.#faultyUntilMs) exceptions.add("crashOrSplit");
-    if (this.#mayFillMailbox(key) || this.#mayFillOutbox) exceptions.add("sizeLimit");
-    if (address === "service" && this.#ledger.accepted.length > concurrency)
+    const isFull = this.#mayFillMailbox(key) || this.#mayFillOutbox;
+    if (isFull) exceptions.add("sizeLimit");
+    // Earlier messages may still be on their way to the full queue.
+    if (isFull && !this.#wasFull) this.#ledger.excuse("sizeLimit");
+    this.#wasFull = isFull;
+    if (address === "service")
       this.#cluster.clock.after(CALL_MS - NEWS_MS, () => {
-        if (!message.hasBegun) exceptions.add("limitedWait");
+        if (!message.hasBegun && this.#mayDelayService) exceptions.add("limitedWait");
       });
+  }
+
+  /** Called when an object's method begins. */
+  onMethodBegins({ exceptions }: Message): void {
+    const { address, faults, handleMs, operations, storeMs } = this.#plan;
+    // Its change may have to wait for the save before its own.
+    const takesMs = handleMs + (address === "memoryObject" ? 0 : 2 * storeMs);
+    const mayMove = faults.length > 0 || operations.some(({ endsWith }) => endsWith !== undefined);
+    if (mayMove && takesMs > OBJECT_MOVE_MS) exceptions.add("slowMethod");
   }
 
   onHolder(key: string, signal: AbortSignal): void {
@@ -82,7 +99,8 @@ export class ExceptionTracker {
   onNodeEnds(member: NodeInstance, deadlineMs: number): () => void {
     const isHost = this.#hosts.has(member) || this.#leavingHosts.has(member);
     const onLeft = this.onHostLeaves(member);
-    const hurriesAtMs = this.#cluster.nowMs + deadlineMs - DRAIN_RESERVE_MS;
+    const beganAtMs = this.#cluster.nowMs;
+    const hurriesAtMs = beganAtMs + deadlineMs - DRAIN_RESERVE_MS;
     return () => {
       onLeft();
       if (this.#cluster.nowMs < hurriesAtMs || deadlineMs === AMPLE_DEADLINE_MS) return;
@@ -92,9 +110,12 @@ export class ExceptionTracker {
           ({ location }) => isHost || location === undefined || location === member.name,
         );
       excuse();
-      // Their confirmations may be missing.
+      // A node withdraws and reports its unconfirmed messages. `stop()` first waits `callMs` for hosts of objects to confirm them.
+      const { address } = this.#plan;
+      const isOutOfTime = deadlineMs > 0 || this.#cluster.nowMs - beganAtMs > CALL_MS - NEWS_MS;
+      const withdraws = address === "service" || (isObject(address) && isOutOfTime);
       for (const { exceptions, hasBegun, sender } of this.#ledger.accepted)
-        if (hasBegun && (isHost || sender === member)) exceptions.add("deadline");
+        if ((hasBegun && isHost) || (withdraws && sender === member)) exceptions.add("deadline");
       if (isHost) this.#cluster.clock.after(NEWS_MS, excuse);
     };
   }
@@ -106,6 +127,13 @@ export class ExceptionTracker {
 
   get #hasHost(): boolean {
     return [...this.#hosts.values()].some((sinceMs) => this.#cluster.nowMs - sinceMs > NEWS_MS);
+  }
+
+  /** True if the instances or the link may have been full. */
+  get #mayDelayService(): boolean {
+    const { bytesPerSecond, concurrency } = this.#plan;
+    const { accepted } = this.#ledger;
+    return accepted.length > concurrency || sumOf(accepted, ({ bytes }) => bytes) > bytesPerSecond;
   }
 
   /** The backlog of a singleton's move does not count toward the mailbox. */

@@ -4,10 +4,11 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 
 /** The exceptions of D1, and the reasons with which a node may report each. */
 export const EXCEPTIONS = {
-  noReceiver: ["noReceiver", "nodeDown", "timeout", "stopped"],
+  noReceiver: ["noReceiver", "receiverEnded", "nodeDown", "timeout", "stopped"],
   sizeLimit: ["mailboxFull", "limit"],
-  deadline: ["stopped", "nodeDown", "noReceiver"],
+  deadline: ["stopped", "nodeDown", "noReceiver", "receiverEnded"],
   limitedWait: ["timeout"],
+  slowMethod: ["receiverEnded", "nodeDown", "stopped"],
   crashOrSplit: ["noReceiver", "receiverEnded", "limit", "timeout", "nodeDown", "tooEarly", "stopped"],
 } as const satisfies Record<string, readonly DiscardReason[]>;
 export type Exception = keyof typeof EXCEPTIONS;

@@ -15,6 +15,7 @@ export type AddressKind = (typeof ADDRESS_KINDS)[number];
 export const isFixed = (kind: AddressKind): boolean => FIXED_ADDRESSES.some((each) => each === kind);
 export const isJob = (kind: AddressKind): boolean => JOB_ADDRESSES.some((each) => each === kind);
 export const isObject = (kind: AddressKind): boolean => OBJECT_ADDRESSES.some((each) => each === kind);
+export const travelsAsCall = (kind: AddressKind): boolean => isObject(kind) || kind === "service";
 export const isStrict = (kind: AddressKind): boolean => kind.startsWith("strict");
 
 /** By this time, all nodes know the first receivers. */

@@ -11,7 +11,7 @@ import { type Endpoint, keyAt, openEndpoint, type Program } from "./addresses.ts
 import { CALL_MS, ExceptionTracker } from "./exceptions.ts";
 import { INVARIANT_SENDS_BEGIN_ONCE_IN_ORDER } from "./invariants.ts";
 import { Ledger } from "./ledger.ts";
-import { AMPLE_DEADLINE_MS, type Batch, isFixed, isStrict, type SendTestPlan } from "./plan.ts";
+import { AMPLE_DEADLINE_MS, type Batch, isFixed, isObject, isStrict, type SendTestPlan } from "./plan.ts";
 
 const BACKOFF_MS = 50;
 const LOSS_WARNING = /dropped|may be lost|too slowly/;
@@ -146,6 +146,7 @@ export class SendSimulation extends DurableObjectSimulation {
     if (this.progressAtMs - sentAtMs > CALL_MS)
       this.coveragePoints.add(`a message waits longer than callMs: ${address}`);
     if (sender.state === "gone") this.coveragePoints.add("a message is handled after its sender has left");
+    if (isObject(address)) this.exceptions.onMethodBegins(message);
     whenSaved(() => this.ledger.markHandled(message));
     return pause(member.clock, handleMs);
   }

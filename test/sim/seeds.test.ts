@@ -29,6 +29,7 @@ const TIER_CONFIGS: readonly TierConfig[] = [
   { name: "channels", subject: "channels to browsers", folder: "./regressions/channels/", seeds: 5 },
   { name: "services", subject: "service calls", folder: "./regressions/services/", seeds: 6 },
   { name: "moves", subject: "names that move", folder: "./regressions/moves/", seeds: 6 },
+  { name: "sends", subject: "one-way messages", folder: "./regressions/sends/", seeds: 8 },
   { name: "families", subject: "families of singletons", folder: "./regressions/families/", seeds: 2 },
   { name: "recovery", subject: "recovery from a backlog", folder: "./regressions/recovery/", seeds: 2 },
 ];

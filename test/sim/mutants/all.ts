@@ -15,6 +15,7 @@ import { OBJECTS } from "./objects.ts";
 import { PUBLIC_API } from "./public-api.ts";
 import { RECOVERY } from "./recovery.ts";
 import { REPLICATION } from "./replication.ts";
+import { SENDS } from "./sends.ts";
 import { SERVICES } from "./services.ts";
 import { SHELL } from "./shell.ts";
 import { THROWN_ERROR_RULE } from "./simulate.ts";
@@ -57,6 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANNELS,
   ...SERVICES,
   ...MOVES,
+  ...SENDS,
   ...FAMILIES,
   ...RECOVERY,
 ];

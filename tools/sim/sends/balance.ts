@@ -21,7 +21,8 @@ export function countReported(world: SendSimulation): number {
   // A send to an object or service that meets a full mailbox also counts as undelivered, on its sender.
   const countsTwice = travelsAsCall(world.sendPlan.address);
   return countsByNode(world).reduce(
-    (sum, [, { messages }]) => sum + messages.undelivered + (countsTwice ? 0 : messages.mailboxFull) + messages.tooEarly,
+    (sum, [, { messages }]) =>
+      sum + messages.undelivered + (countsTwice ? 0 : messages.mailboxFull) + messages.tooEarly,
     0,
   );
 }
@@ -74,10 +75,17 @@ function isCountable({ sendPlan }: SendSimulation, { exceptions, location }: Mes
   );
 }
 
+/** A sender whose deadline passes may not learn that a host has taken its message over. Then both can report it. */
+function mayCountTwice({ exceptions, sender }: Message): boolean {
+  return sender.state === "gone" && exceptions.has("deadline");
+}
+
 function checkReasons(world: SendSimulation, fail: (invariant: string, seen: string) => never): void {
   const { ledger, sendPlan, warnedNodes } = world;
   // A send to an object or service is reported if its confirmation is missing, although it may have been handled.
-  const reportable = travelsAsCall(sendPlan.address) ? ledger.accepted : [...ledger.unhandled];
+  const reportable = travelsAsCall(sendPlan.address)
+    ? [...ledger.accepted, ...ledger.accepted.filter(mayCountTwice)]
+    : [...ledger.unhandled];
   const totals = new Map<string, number>();
   for (const [name, { discarded }] of countsByNode(world))
     for (const [reason, count] of Object.entries({ ...discarded })) {

@@ -57,7 +57,9 @@ export function checkBalance(world: SendSimulation): void {
   if (lost.length === 0) coveragePoints.add("every message is handled");
 
   const discarded = lost.filter((message) => isCountable(world, message));
-  if (reported < discarded.length)
+  // `tooEarly` counts the messages that were sent together as one.
+  const isExact = countsByNode(world).every(([, { messages }]) => messages.tooEarly === 0);
+  if (isExact && reported < discarded.length)
     fail(INVARIANT_DISCARDS_ARE_COUNTED, `nodes discarded ${discarded.length}`);
   const queued = discarded.find(({ exceptions }) => !exceptions.has("noReceiver"));
   if (queued !== undefined && warnedNodes.size === 0)

@@ -26,9 +26,13 @@ export class ExceptionTracker {
   readonly #hosts = new Map<NodeInstance, number>();
   readonly #leavingHosts = new Set<NodeInstance>();
   /** The latest holder of each key. */
-  readonly #terms = new Map<string, { readonly signal: AbortSignal; readonly movesUntilMs: number }>();
+  readonly #terms = new Map<
+    string,
+    { readonly signal: AbortSignal; readonly sinceMs: number; readonly movesUntilMs: number }
+  >();
   #hasMoved = false;
   #wasFull = false;
+  #hasSkippedHandover = false;
   #faultyUntilMs = 0;
 
   constructor(plan: SendTestPlan, cluster: SimulatedCluster, ledger: Ledger) {
@@ -40,8 +44,7 @@ export class ExceptionTracker {
   onAccepted(message: Message): void {
     const { address } = this.#plan;
     const { exceptions, key } = message;
-    const isFree = address === "strictName" && this.#terms.get(key)?.signal.aborted !== false;
-    if (isFree || !this.#hasHost) exceptions.add("noReceiver");
+    if (this.#isFree(key) || !this.#hasHost) exceptions.add("noReceiver");
     if (this.#cluster.nowMs < this.#faultyUntilMs) exceptions.add("crashOrSplit");
     const isFull = this.#mayFillMailbox(key) || this.#mayFillOutbox;
     if (isFull) exceptions.add("sizeLimit");
@@ -65,7 +68,11 @@ export class ExceptionTracker {
 
   onHolder(key: string, signal: AbortSignal): void {
     const { clock, nowMs } = this.#cluster;
-    const term = { signal, movesUntilMs: this.#terms.has(key) ? nowMs + this.#plan.startMs : 0 };
+    const term = {
+      signal,
+      sinceMs: nowMs,
+      movesUntilMs: this.#terms.has(key) ? nowMs + this.#plan.startMs : 0,
+    };
     this.#terms.set(key, term);
     signal.addEventListener("abort", () => {
       this.#hasMoved = true;
@@ -99,11 +106,13 @@ export class ExceptionTracker {
   onNodeEnds(member: NodeInstance, deadlineMs: number): () => void {
     const isHost = this.#hosts.has(member) || this.#leavingHosts.has(member);
     const onLeft = this.onHostLeaves(member);
+    this.#hasSkippedHandover ||= isHost && deadlineMs === 0;
     const beganAtMs = this.#cluster.nowMs;
     const hurriesAtMs = beganAtMs + deadlineMs - DRAIN_RESERVE_MS;
     return () => {
       onLeft();
       if (this.#cluster.nowMs < hurriesAtMs || deadlineMs === AMPLE_DEADLINE_MS) return;
+      this.#hasSkippedHandover ||= isHost;
       const excuse = () =>
         this.#ledger.excuse(
           "deadline",
@@ -123,6 +132,15 @@ export class ExceptionTracker {
   onCrashOrSplit(forMs: number): void {
     this.#faultyUntilMs = Math.max(this.#faultyUntilMs, this.#cluster.nowMs + forMs + RECOVERY_MS);
     this.#ledger.excuse("crashOrSplit");
+  }
+
+  /** A strict name is free between two holders. So is a family's job whose node has ended without handing it over. */
+  #isFree(key: string): boolean {
+    const { address } = this.#plan;
+    const term = this.#terms.get(key);
+    if (address === "strictName") return term?.signal.aborted !== false;
+    if (address !== "familyJob" || !this.#hasSkippedHandover) return false;
+    return term === undefined || term.signal.aborted || this.#cluster.nowMs - term.sinceMs < NEWS_MS;
   }
 
   get #hasHost(): boolean {

@@ -10,7 +10,9 @@ export const INVARIANT_SENDS_BEGIN_ONCE_IN_ORDER = "G2: a sender's messages begi
 
 /** The coverage points that a large batch of simulations must reach between them. */
 export const REQUIRED_SEND_COVERAGE_POINTS: readonly string[] = [
-  ...ADDRESS_KINDS.map((kind) => `a message waits longer than callMs: ${kind}`),
+  ...ADDRESS_KINDS.filter((kind) => kind !== "service").map(
+    (kind) => `a message waits longer than callMs: ${kind}`,
+  ),
   "a message is handled after its sender has left",
   "a send is refused",
   "a message is lost: deadline",

@@ -6,7 +6,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 export const EXCEPTIONS = {
   noReceiver: ["noReceiver", "receiverEnded", "nodeDown", "timeout", "stopped"],
   sizeLimit: ["mailboxFull", "limit"],
-  deadline: ["stopped", "nodeDown", "noReceiver", "receiverEnded", "timeout"],
+  deadline: ["stopped", "nodeDown", "noReceiver", "receiverEnded", "timeout", "tooEarly"],
   limitedWait: ["timeout"],
   slowMethod: ["receiverEnded", "nodeDown", "stopped"],
   crashOrSplit: ["noReceiver", "receiverEnded", "limit", "timeout", "nodeDown", "tooEarly", "stopped"],

@@ -91,7 +91,8 @@ function checkReasons(world: SendSimulation, fail: (invariant: string, seen: str
   const totals = new Map<string, number>();
   for (const [name, { discarded }] of countsByNode(world))
     for (const [reason, count] of Object.entries({ ...discarded })) {
-      totals.set(reason, (totals.get(reason) ?? 0) + count);
+      // `tooEarly` counts parts of frames, also those without a user's message, so only its presence is checked.
+      if (count > 0) totals.set(reason, reason === "tooEarly" ? 1 : (totals.get(reason) ?? 0) + count);
       if (count > 0 && reason !== "noReceiver" && !warnedNodes.has(name))
         fail(INVARIANT_DISCARDS_ARE_LOGGED, `${name} counted ${count} as ${reason}`);
     }

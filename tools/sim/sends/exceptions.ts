@@ -10,6 +10,8 @@ export const HOLD_MS = 60_000;
 const OBJECT_MOVE_MS = 10_000;
 /** Time until all nodes know that a receiver has come or gone. */
 const NEWS_MS = 1_000;
+/** The time allowed for a lookup at the simulated lease servers. */
+const LOOKUP_MS = 10;
 /** The last part of a drain, in which it cuts work short to meet its deadline. */
 const DRAIN_RESERVE_MS = 2_000;
 /** Time until the nodes have found each other again, and the leases of dead nodes have expired. */
@@ -76,6 +78,13 @@ export class ExceptionTracker {
     this.#terms.set(key, term);
     signal.addEventListener("abort", () => {
       this.#hasMoved = true;
+      // A lookup that is under way finds the name free.
+      if (this.#plan.address === "strictName")
+        this.#ledger.excuse(
+          "noReceiver",
+          ({ location, sender, sentAtMs }) =>
+            location === sender.name && this.#cluster.nowMs - sentAtMs < LOOKUP_MS,
+        );
       if (this.#mayFillOutbox) this.#ledger.excuse("sizeLimit");
       const excuseHeld = (): void => {
         if (this.#terms.get(key) !== term) return;

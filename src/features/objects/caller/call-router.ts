@@ -63,6 +63,9 @@ interface ShardQueue {
   /** How many calls the owner says it sent back, and how many ended without a reply. The latter may be among the former. */
   reported: number;
   unanswered: number;
+  /** The missing reply to the latest call that may not overtake others, and whether nothing is sent until it comes. */
+  lastReply: Promise<unknown> | undefined;
+  awaitsLastReply: boolean;
 }
 
 interface RouterListener {
@@ -193,6 +196,8 @@ export class CallRouter {
         returned: 0,
         reported: 0,
         unanswered: 0,
+        lastReply: undefined,
+        awaitsLastReply: false,
       });
     }
   }
@@ -207,7 +212,7 @@ export class CallRouter {
 
   #send(shard: number): void {
     const queue = this.#queues.get(shard);
-    if (queue === undefined) return;
+    if (queue === undefined || queue.awaitsLastReply) return;
     const owner = this.#placement.ownerOf(shard);
     const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;
     if (owner !== undefined && isReady && owner.pid !== queue.refusedBy && this.#cluster.isUp(owner.node)) {
@@ -233,10 +238,16 @@ export class CallRouter {
         : [...question];
     const oneWay = call.sendOneWay?.(host, queue.id, request);
     const reply = oneWay ?? this.#request(call, owner, request);
+    if (question[0] === CALL && question[5].length === 0) queue.lastReply = reply;
     reply.then(
       (answer) => {
-        queue.inFlight -= 1;
+        this.#onSettled(queue, reply);
         const [kind, actual, reported] = answer as HostReply;
+        // Without this wait, one-way messages could circle for ever, because they have no timeout:
+        // 1. A backlog takes longer than `RETRY_MS` to come back, so its head is resent while its tail is in flight.
+        // 2. The host sends the head back again, because it would overtake the tail. Then the same happens to the tail.
+        if (kind === NOT_OWNER && oneWay !== undefined && returned > 0)
+          queue.awaitsLastReply = queue.lastReply !== undefined;
         if (kind === NOT_OWNER && question[0] === CALL) queue.returned += 1;
         if (kind === NOT_OWNER && typeof reported === "number")
           queue.reported = Math.max(queue.reported, reported);
@@ -245,7 +256,7 @@ export class CallRouter {
         if (queue.inFlight === 0) this.#send(shard);
       },
       (error: unknown) => {
-        queue.inFlight -= 1;
+        this.#onSettled(queue, reply);
         if (!(error instanceof CallFailedError)) queue.unanswered += 1;
         if (call.onError(error)) {
           // Otherwise a stopping node would retry its own ended host in an endless chain of microtasks.
@@ -256,6 +267,14 @@ export class CallRouter {
         if (queue.inFlight === 0) this.#send(shard);
       },
     );
+  }
+
+  #onSettled(queue: ShardQueue, reply: Promise<unknown>): void {
+    queue.inFlight -= 1;
+    if (queue.lastReply !== reply) return;
+    if (queue.awaitsLastReply) this.#scheduleRetry();
+    queue.lastReply = undefined;
+    queue.awaitsLastReply = false;
   }
 
   #request(call: RoutedCall, owner: Pid, request: unknown[]): Promise<unknown> {

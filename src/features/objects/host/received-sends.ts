@@ -1,5 +1,6 @@
 import { HashTable } from "../../../kernel/collections/hash-table.ts";
 import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
 import { callerOf } from "../../../runtime/processes/handler-context.ts";
 import type { HandlerContext } from "../../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
@@ -16,6 +17,7 @@ export class ReceivedSend implements Linked<ReceivedSend> {
   call: { readonly isWaiting: boolean } | undefined;
   /** True if its sender has stopped, so that this node must pass it on when the object moves. */
   isAdopted = false;
+  isMarked = false;
 
   constructor(
     readonly key: Key,
@@ -26,6 +28,8 @@ export class ReceivedSend implements Linked<ReceivedSend> {
 
 /** The one-way messages that a host holds. The mailboxes that they wait in limit their number. See `OpenSends` for the sender's side. */
 export class ReceivedSends {
+  /** When a marked message was last answered, on the monotonic clock. */
+  progressAtMs = Number.NEGATIVE_INFINITY;
   readonly #cluster: Cluster;
   readonly #type: string;
   /** By the id of the sender's queue. */
@@ -71,6 +75,7 @@ export class ReceivedSends {
   /** Notes the messages that are held now, for a last host to finish. Returns false if there are none. */
   mark(): boolean {
     this.#marked = this.#queues.values().flatMap((queue) => [...queue]);
+    for (const send of this.#marked) send.isMarked = true;
     return this.#marked.length > 0;
   }
 
@@ -94,6 +99,7 @@ export class ReceivedSends {
   #release(send: ReceivedSend, queueId: number): void {
     if (send.list?.size === 1) this.#queues.delete(queueId);
     send.list?.remove(send);
+    if (send.isMarked) this.progressAtMs = monotonicNow(this.#cluster.clock);
   }
 
   /** Reports what the sender would, if it is gone. */

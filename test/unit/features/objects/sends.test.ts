@@ -232,3 +232,15 @@ test.each(["node", "self"])("a send keeps its place among calls through %s.objec
     expect(handled).toEqual(range(4));
   });
 });
+
+test("D1: a last host that is closed finishes a backlog of a minute", async () => {
+  const warnings = await run({ handleMs: 3_000 }, async ({ handled, host, hostOn, other, send, sim }) => {
+    const last = hostOn(other);
+    await host.drain();
+    send(other, range(20));
+    await sim.sleep(500);
+    await last.close();
+    expect(handled).toEqual(range(20));
+  });
+  expect(warnings).toEqual([]);
+});

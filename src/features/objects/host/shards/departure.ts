@@ -201,12 +201,13 @@ export class Departure {
       cluster.isFinishingWork() ||
       this.#isAnyPeer("working") ||
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
-    // Without a drain, no deadline would end the wait behind a hung call.
-    const closeByMs = this.#beganAtMs + SERVE_MS;
+    const closedAtMs = this.#beganAtMs;
     let rounds = 0;
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
       const nowMs = monotonicNow(cluster.clock);
+      // Without a drain, no deadline would end the wait behind a hung call.
+      const closeByMs = Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
       if (cluster.hasSendBacklog() && (cluster.drainDeadline.isSet || nowMs < closeByMs))
         this.#beganAtMs = nowMs;
       if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || hasCallers()))

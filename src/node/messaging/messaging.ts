@@ -7,7 +7,7 @@ import { Value } from "../../kernel/values/value.ts";
 import { currentOnStopContext, type OnStopContext } from "../../runtime/callbacks/on-stop-context.ts";
 import type { Caller } from "../../runtime/calls/caller.ts";
 import { completeOutcome, markNotStarted } from "../../runtime/calls/outcome.ts";
-import type { CallObserver, PendingCall } from "../../runtime/calls/pending-calls.ts";
+import { type CallObserver, FOR_SEND, type PendingCall } from "../../runtime/calls/pending-calls.ts";
 import { RemoteCall } from "../../runtime/calls/remote-call.ts";
 import { LocalReply } from "../../runtime/calls/reply.ts";
 import { Delivery, originOf } from "../../runtime/processes/delivery.ts";
@@ -222,7 +222,10 @@ export class Messaging {
     await undefined;
     if (node === self)
       return new Promise((resolve) => this.receiver.closeRoute(node, request, () => resolve(true)));
-    return (await this.callNode(node, request, timeoutMs)) === true;
+    // A node that stops must still learn when all its sends are back.
+    const wait = { operation: FOR_SEND, timeoutMs };
+    const value = Value.encode(request, this.#core.message, "message");
+    return (await this.begin(makePid(node, NODE_SERIAL), value, wait).promise) === true;
   }
 
   /** Calls the target. Also returns the pid that replied, which for a routed name is not known in advance. */

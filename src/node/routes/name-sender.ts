@@ -426,8 +426,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
       try {
         return await transport.close(route, capTimeout(timeoutMs));
       } catch (error) {
-        // A node that stops can make no calls, so it waits only while messages keep coming back.
-        if (error instanceof BusClosedError && seen === route.refusals) break;
+        if (error instanceof BusClosedError) break;
       }
       if (route.refusals > seen) progressAtMs = this.#nowMs();
       seen = route.refusals;

@@ -170,3 +170,26 @@ test("N3: a draining holder of a strict name returns the sends that are on their
   };
   expect(await run(workload, { bytesPerSecond: 400_000 })).toEqual([]);
 });
+
+test("D1: a stopping sender passes on the sends that a former holder returns slowly", async () => {
+  await simulate({
+    ...{ seeds: 1, bytesPerSecond: 250_000, delayMs: [0.2, 1] },
+    async workload(sim) {
+      const [former, next, sender] = sim.nodes as [ClusterNode, ClusterNode, ClusterNode];
+      let begun = 0;
+      const handle = () => {
+        begun += 1;
+        return sim.sleep(begun === 1 ? 10_000 : 0);
+      };
+      const lease = await former.strictNames.register("printer", former.spawn(handle), { wait: true });
+      const granted = next.strictNames.register("printer", next.spawn(handle), { wait: true });
+      for (let sent = 0; sent < 6; sent += 1) sender.send({ strictName: "printer" }, new Uint8Array(80_000));
+      await sender.flushed();
+      await Promise.all([lease.release(), granted]);
+      await sim.sleep(800);
+      await sender.stop();
+      await sim.sleep(12_000);
+      expect(begun).toBe(6);
+    },
+  });
+});

@@ -142,7 +142,11 @@ function sendingOf({
         return;
       }
       const message = core.drainDeadline.isSet ? SEND_LOST_IN_DRAIN_WARNING : SEND_LOST_WARNING;
-      core.discard(core.calls.isStopping ? "stopped" : why, 1, { details, message, trace });
+      core.discard(core.calls.isStopping && why !== "limit" ? "stopped" : why, 1, {
+        details,
+        message,
+        trace,
+      });
     },
   };
 }

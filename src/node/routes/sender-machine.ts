@@ -186,7 +186,11 @@ export class SenderMachine {
     const { hasAwaitedJob, hasReturnedSends } = this.#history;
     // A singleton's candidates are known, but the waiters for a strict name are not.
     const mayMove = this.#isStrict && !hasAwaitedJob && (hasReturnedSends || facts.isRouteLeaving);
-    const waitMs = mayMove ? this.#vacancyWaitMs(facts) : undefined;
+    // Sends cannot leave until all are back, and the name may have a holder by then.
+    const isReturning = hasReturnedSends && facts.route?.state === "closing" && !facts.isRouteSuspect;
+    const waitMs = mayMove
+      ? (this.#vacancyWaitMs(facts) ?? (isReturning ? RECHECK_MS : undefined))
+      : undefined;
     return waitMs === undefined ? { kind: "free", upTo } : { kind: "vacant", upTo, waitMs };
   }
 

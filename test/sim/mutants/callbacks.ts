@@ -154,7 +154,11 @@ export const CALLBACKS: readonly Mutant[] = [
     name: "singletons: the loser of a name clash keeps running",
     tier: "objects",
     edits: [
-      { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
+      {
+        file: SINGLETON,
+        find: "process.onEnd((discardReason) => role.processEnded(discardReason));",
+        replace: "",
+      },
       { file: SINGLETON, find: 'hold.lost.addEventListener("abort", end, { once: true });', replace: "" },
     ],
     detectedBy: [INVARIANT_EXACTLY_ONE_SINGLETON],

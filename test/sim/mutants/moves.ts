@@ -13,8 +13,8 @@ export const MOVES: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/routes/sender-machine.ts",
-        find: "facts.job?.hasCandidate === true",
-        replace: "false",
+        find: "if (facts.job?.hasCandidate === true)",
+        replace: "if (false)",
       },
     ],
     detectedBy: [INVARIANT_GRACEFUL_MOVE_LOSES_NOTHING],

@@ -105,7 +105,11 @@ export const WIRE: readonly Mutant[] = [
     name: "a call to a node that is declared down is not cancelled remotely",
     tier: "shell",
     edits: [
-      { file: "src/runtime/calls/pending-calls.ts", find: "      call.remote?.cancel();\n", replace: "" },
+      {
+        file: "src/runtime/calls/pending-calls.ts",
+        find: "call.remote?.cancel();\n      const error",
+        replace: "const error",
+      },
     ],
     detectedBy: CANCELLED_CALL_RULES,
     seeds: 800,

@@ -93,8 +93,10 @@ export class OpenSends {
   /** For a drain: resolves when each message so far is answered or held by a host, however long a move takes. */
   async untilHeld(): Promise<void> {
     const isUnsure = ({ attempt, call, list }: OpenSend): boolean =>
-      list !== undefined && (attempt?.state !== "held" || attempt.request.settled) && call.hasHosts;
-    for (let sends = [...this.#open].filter(isUnsure); sends.length > 0; sends = sends.filter(isUnsure)) {
+      list !== undefined && (attempt?.request.settled === false ? attempt.state !== "held" : call.hasHosts);
+    // All are checked each time: a held message can come back, and a type can get a host again.
+    const all = [...this.#open];
+    for (let sends = all.filter(isUnsure); sends.length > 0; sends = all.filter(isUnsure)) {
       this.#askAbout(sends, false);
       await pause(this.#cluster.clock, POLL_MS);
     }

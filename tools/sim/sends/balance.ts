@@ -30,9 +30,12 @@ export function countReported(world: SendSimulation): number {
 /** False while some message must still be handled or reported. */
 export function isAccountedFor(world: SendSimulation): boolean {
   const unhandled = [...world.ledger.unhandled];
+  // `undelivered` also counts a request that is then sent to another host.
+  const discards = countsByNode(world).flatMap(([, { discarded }]) => Object.values({ ...discarded }));
   return (
     unhandled.every(({ exceptions }) => exceptions.size > 0) &&
-    unhandled.filter((message) => isCountable(world, message)).length <= countReported(world)
+    unhandled.filter((message) => isCountable(world, message)).length <=
+      discards.reduce((sum, count) => sum + count, 0)
   );
 }
 

@@ -131,6 +131,12 @@ export class ExceptionTracker {
       // A node withdraws and reports its unconfirmed messages. `stop()` first waits `callMs` for hosts of objects to confirm them.
       const { address } = this.#plan;
       const isOutOfTime = deadlineMs > 0 || this.#cluster.nowMs - beganAtMs > CALL_MS - NEWS_MS;
+      // If its goodbye waits behind its own backlog, a former holder still returns messages to it.
+      const isGoodbyeLate = [...this.#ledger.unhandled].some(
+        ({ location, sender }) => sender === member && location === undefined,
+      );
+      if (isGoodbyeLate && !isFixed(address))
+        this.#ledger.excuse("deadline", ({ sender }) => sender === member);
       const withdraws = address === "service" || (isObject(address) && isOutOfTime);
       for (const { exceptions, hasBegun, sender } of this.#ledger.accepted)
         if ((hasBegun && isHost) || (withdraws && sender === member)) exceptions.add("deadline");

@@ -30,6 +30,7 @@ const QUICK = [
   "real/guarantees/names.",
   "real/guarantees/objects-partition.",
   "real/guarantees/partition.",
+  "real/guarantees/sends.",
   "real/guarantees/services-chains.",
   "real/guarantees/services-faults.",
   "real/guarantees/services.",

@@ -5,7 +5,7 @@ import { NatsServer } from "../../support/servers/nats-server.ts";
 
 test("an object's backlog outlasts callMs and its sender's drain (guarantee D1)", async () => {
   await using nats = await NatsServer.start();
-  const options = { bus: natsBus({ servers: nats.url }), limits: { callMs: 1_000 } };
+  const options = { cluster: "sends", bus: natsBus({ servers: nats.url }), limits: { callMs: 1_000 } };
   await using host = await startNode(options);
   const handled: number[] = [];
   let unblock = () => {};

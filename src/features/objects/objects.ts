@@ -240,7 +240,7 @@ export class Objects {
   call(
     settings: CallSettings,
     args: Value,
-    shard = shardOf(settings.type, settings.key),
+    shard = this.#shardOfAddress(settings),
     chain: readonly CallLink[] = [],
     reserved?: Place,
   ): Promise<unknown> {
@@ -382,6 +382,16 @@ export class Objects {
     this.#cluster.memory.readGauges(gauges);
     this.#watches.readGauges(gauges);
     gauges.releases({ openObjectSends: this.sends.size });
+  }
+
+  /** A node that hosts the type knows `together`, so its messages to an address share a queue with those through a handle. */
+  #shardOfAddress({ key, type }: CallSettings): number {
+    try {
+      return shardOfObject(type, this.#hosts.get(type)?.definition ?? {}, key);
+    } catch {
+      // The host reports the error of `together`, as it does to any other caller.
+      return shardOf(type, key);
+    }
   }
 
   #clientOf(store: ObjectStore): StoreClient {

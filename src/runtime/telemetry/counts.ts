@@ -38,7 +38,7 @@ export interface MessageCounts {
 export interface DiscardCounts {
   /** The process had ended or has no handler, the name was free, or the program ended a process that had messages queued. */
   noReceiver: number;
-  /** They were queued for a process that Rollcall ended, because it lost its name. */
+  /** They were queued for a process that Rollcall ended, because it lost its name, or for a singleton or object that stopped. */
   receiverEnded: number;
   /** The mailbox of a process was full. */
   mailboxFull: number;

@@ -244,3 +244,37 @@ test("D1: a last host that is closed finishes a backlog of a minute", async () =
   });
   expect(warnings).toEqual([]);
 });
+
+test("a host's messages to an address keep their place among its calls, if the type has `together`", async () => {
+  await run({ isTogether: true }, async ({ handled, hostOn, Log, other, send, sim, spare }) => {
+    for (const node of [other, spare]) hostOn(node);
+    await sim.sleep(500);
+    for (const index of range(10)) {
+      const key = `${index}`;
+      send(other, [3 * index], key);
+      await Promise.all([
+        other.call({ object: "log", key }, { call: "add", args: [3 * index + 1] }),
+        other.object(Log, key).add(3 * index + 2),
+      ]);
+    }
+    expect(handled).toEqual(range(30));
+  });
+});
+
+test("the first sends to an object with `together` stay in order if they reach the wrong host", async () => {
+  await run({}, async ({ handled, host, other, sim, spare }) => {
+    const Seat = defineObject("seat", {
+      together: (key) => `row ${key}`,
+      state: () => 0,
+      calls: { add: (_, entry: number) => void handled.push(entry) },
+    });
+    for (const node of [host, spare]) node.host(Seat);
+    await sim.sleep(500);
+    for (const key of range(10)) {
+      for (const entry of range(3))
+        other.send({ object: "seat", key: `${key}` }, { call: "add", args: [3 * key + entry] });
+      await sim.eventually(() => handled.length === 3 * key + 3);
+    }
+    expect(handled).toEqual(range(30));
+  });
+});

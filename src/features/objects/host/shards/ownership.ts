@@ -135,6 +135,11 @@ export class Ownership {
     return held !== undefined && held.phase !== "asked" && held.lease?.isHeld() !== false;
   }
 
+  /** True if this node does not have the shard, and will not try to get it. */
+  isForeign(shard: number): boolean {
+    return !this.#shards.has(shard) && !this.#assigned.has(shard);
+  }
+
   isClosing(shard: number): boolean {
     return this.#shards.get(shard)?.phase === "closing";
   }

@@ -120,6 +120,7 @@ export interface Cluster {
   canLease(): boolean;
   /** True if a call to the node would be sent. Otherwise the call is certain not to start. */
   isUp(node: NodeId): boolean;
+  isSuspect(node: NodeId): boolean;
   hasOtherNodes(): boolean;
   /** How often this node has met another node that had declared it down. */
   rejoins(): number;
@@ -141,6 +142,8 @@ export interface Cluster {
   hasOpenSends(): boolean;
   /** True while a last host on this node works off a backlog of one-way messages. */
   hasSendBacklog(): boolean;
+  /** True if some type that this node hosts has an `onStop`. */
+  hasOnStop(): boolean;
   /** Resolves when every node has applied this node's writes so far. */
   settled(): Promise<void>;
   /** Adds gauges to those of the node. */

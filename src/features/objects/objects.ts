@@ -341,6 +341,10 @@ export class Objects {
     return undefined;
   };
 
+  get hasOnStop(): boolean {
+    return [...this.#hosts.values()].some(({ hasOnStop }) => hasOnStop);
+  }
+
   get hasSendBacklog(): boolean {
     return [...this.#hosts.values()].some(({ sends }) => sends.hasBacklog);
   }

@@ -87,6 +87,8 @@ export function openObjects(
     ...sendingOf(parts),
     hasOpenSends: () => objects.sends.size > 0,
     hasSendBacklog: () => objects.hasSendBacklog,
+    hasOnStop: () => objects.hasOnStop,
+    isSuspect: (id) => machine.isSuspect(id),
     settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
     exposeGauges: (read) => exposeGauges(core, read),
   };

@@ -20,6 +20,8 @@ export function discardOverLimit({ discard }: NodeCore, error: unknown): void {
   discard("limit", 1, { details: { error }, message });
 }
 
+const DONE: Deferred<void> = { promise: Promise.resolve(), resolve() {}, reject() {} };
+
 export type Held = HeldSend | HeldCall;
 
 export class HeldSend implements Linked<Held> {
@@ -34,7 +36,7 @@ export class HeldSend implements Linked<Held> {
   readonly isReturned: boolean;
   readonly wasQueued: boolean;
   readonly #budget: ByteBudget;
-  /** Resolves when the message has been sent or dropped. */
+  /** Resolves when the message has been sent or dropped, or its lookup has failed. */
   done: Deferred<void> | undefined;
 
   /** @throws LimitExceededError */
@@ -51,6 +53,12 @@ export class HeldSend implements Linked<Held> {
         "Too many messages are waiting for the lookup of a strict name, or for a singleton to move",
       );
     budget.take(this.bytes);
+  }
+
+  /** The message stays, but `flushed()` must not hang for the length of an outage. */
+  lookupFailed(): void {
+    this.done?.resolve();
+    this.done = DONE;
   }
 
   remove(): void {

@@ -253,12 +253,12 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
       case "lookingUp":
         return this.#lookUp(state.began.job);
       case "lookupFailed":
-      case "vacant": {
-        const keepsSends = this.#fail(state.upTo, () =>
-          state.kind === "vacant" ? this.#noHolderError() : state.error,
-        );
-        return keepsSends ? this.#untilChange(state.waitMs) : undefined;
-      }
+        this.#keepSendsInOutage(state.upTo);
+        return this.#fail(state.upTo, () => state.error) ? this.#untilChange(state.waitMs) : undefined;
+      case "vacant":
+        return this.#fail(state.upTo, () => this.#noHolderError())
+          ? this.#untilChange(state.waitMs)
+          : undefined;
       case "free":
         this.#fail(state.upTo, () => this.#noHolderError(), "noReceiver");
         return undefined;
@@ -274,6 +274,15 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
         route.markBacklog(state.isBacklog);
         return this.#flush(route, state.count) ?? (this.held.first && this.#untilChange(0));
       }
+    }
+  }
+
+  /** Sends whose lookup has failed may take only half of the budget, so that an outage does not make `send` throw. */
+  #keepSendsInOutage(upTo: number): void {
+    for (const held of this.held) {
+      if (held instanceof HeldCall || held.arrival > upTo) continue;
+      if (held.isReturned || this.#context.budget.hasRoom(0, 1 / 2)) held.lookupFailed();
+      else this.#discard(held, "limit");
     }
   }
 

@@ -14,6 +14,8 @@ const NEWS_MS = 1_000;
 const LOOKUP_MS = 10;
 /** The last part of a drain, in which it cuts work short to meet its deadline. */
 const DRAIN_RESERVE_MS = 2_000;
+/** The same for a last host of objects, which keeps time for `onStop`. */
+const ON_STOP_RESERVE_MS = 12_000;
 /** Time until the nodes have found each other again, and the leases of dead nodes have expired. */
 const RECOVERY_MS = 25_000;
 /** The most that a queue counts for a message besides its text. */
@@ -117,7 +119,9 @@ export class ExceptionTracker {
     const onLeft = this.onHostLeaves(member);
     this.#hasSkippedHandover ||= isHost && deadlineMs === 0;
     const beganAtMs = this.#cluster.nowMs;
-    const hurriesAtMs = beganAtMs + deadlineMs - DRAIN_RESERVE_MS;
+    const isLastHost = isHost && isObject(this.#plan.address) && !this.#hasHost;
+    const forOnStopMs = isLastHost ? Math.min(ON_STOP_RESERVE_MS, (deadlineMs * 2) / 3) : 0;
+    const hurriesAtMs = beganAtMs + deadlineMs - Math.max(DRAIN_RESERVE_MS, forOnStopMs);
     return () => {
       onLeft();
       if (this.#cluster.nowMs < hurriesAtMs || deadlineMs === AMPLE_DEADLINE_MS) return;

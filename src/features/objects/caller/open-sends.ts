@@ -1,5 +1,6 @@
 import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
 import { BusClosedError, NoSuchProcessError } from "../../../kernel/errors/errors.ts";
+import { nodeOfPid } from "../../../kernel/ids.ts";
 import { type Cancel, monotonicNow, pause } from "../../../kernel/time/clock.ts";
 import type { PendingCall } from "../../../runtime/calls/pending-calls.ts";
 import type { Cluster, HostView } from "../cluster.ts";
@@ -93,7 +94,9 @@ export class OpenSends {
   /** For a drain: resolves when each message so far is answered or held by a host, however long a move takes. */
   async untilHeld(): Promise<void> {
     const isUnsure = ({ attempt, call, list }: OpenSend): boolean =>
-      list !== undefined && (attempt?.request.settled === false ? attempt.state !== "held" : call.hasHosts);
+      list !== undefined &&
+      !this.#isAtSuspect(attempt) &&
+      (attempt?.request.settled === false ? attempt.state !== "held" : call.hasHosts);
     // All are checked each time: a held message can come back, and a type can get a host again.
     const all = [...this.#open];
     for (let sends = all.filter(isUnsure); sends.length > 0; sends = all.filter(isUnsure)) {
@@ -106,13 +109,19 @@ export class OpenSends {
   async close(timeoutMs: number): Promise<void> {
     const { clock } = this.#cluster;
     const endsAtMs = monotonicNow(clock) + timeoutMs;
-    while (monotonicNow(clock) < endsAtMs && [...this.#open].some(({ call }) => call.hasHosts)) {
+    const mayBeAdopted = ({ attempt, call }: OpenSend): boolean =>
+      call.hasHosts && !this.#isAtSuspect(attempt);
+    while (monotonicNow(clock) < endsAtMs && [...this.#open].some(mayBeAdopted)) {
       this.#askAbout(this.#open, true);
       await pause(clock, Math.min(POLL_MS, endsAtMs - monotonicNow(clock)));
     }
     this.isClosed = true;
     this.#cancelCheck?.();
     for (const { call } of this.#open) call.fail(new BusClosedError());
+  }
+
+  #isAtSuspect(attempt: Attempt | undefined): boolean {
+    return attempt?.request.settled === false && this.#cluster.isSuspect(nodeOfPid(attempt.request.callee));
   }
 
   #checkLater(): void {

@@ -76,6 +76,7 @@ export class ObjectTable {
     this.#starts = {
       ...{ host, clock, memory, hasOnStop, probe: host.probe, stoppingSinceMs: undefined },
       ...{
+        drainDeadline: host.cluster.drainDeadline,
         loader: this.#loader,
         alarmStarts: this.#alarmStarts,
         failures: this.#failures,

@@ -28,6 +28,8 @@ const LAST_ROUNDS = 8;
  * objects that do so for ever must not hold the drain until its deadline.
  */
 const SEND_ROUNDS = 3;
+/** A backlog leaves the end of a drain to `onStop` hooks: their own time and the drain's reserve, but at most this share. */
+const FOR_ON_STOP = { ms: FINISH_MS + 2_000, share: 2 / 3 } as const;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
 const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
@@ -206,10 +208,16 @@ export class Departure {
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
       const nowMs = monotonicNow(cluster.clock);
-      // Without a drain, no deadline would end the wait behind a hung call.
-      const closeByMs = Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
-      if (cluster.hasSendBacklog() && (cluster.drainDeadline.isSet || nowMs < closeByMs))
-        this.#beganAtMs = nowMs;
+      const { endsAtMs, isSet: isDraining } = cluster.drainDeadline;
+      const forOnStopMs = Math.min(FOR_ON_STOP.ms, (endsAtMs - closedAtMs) * FOR_ON_STOP.share);
+      if (nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop()) {
+        if (nowMs - closedAtMs >= FINISH_MS) break;
+        sends.unmark();
+        rounds = SEND_ROUNDS;
+      }
+      // Without a drain, no deadline would end the wait behind a hung call, or for a sender that outpaces the objects.
+      const mayDelayClose = rounds <= 1 && nowMs < Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
+      if (cluster.hasSendBacklog() && (isDraining || mayDelayClose)) this.#beganAtMs = nowMs;
       if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || hasCallers()))
         mayGetMore ||= cluster.hasOpenSends();
       else if (rounds < SEND_ROUNDS && sends.mark()) rounds += 1;

@@ -75,6 +75,7 @@ export interface StartContext {
   readonly clock: Clock;
   readonly probe: CycleProbe;
   readonly memory: ObjectMemory;
+  readonly drainDeadline?: { readonly isSet: boolean };
   hasOnStop: boolean;
   readonly loader: Loader | undefined;
   /** Since when some object of the type has always been stopping. */
@@ -260,7 +261,9 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
-    const mayYetStart = this.noRoom === undefined && !isDamage(cause);
+    // A store that keeps failing must not use up a drain.
+    const failsInDrain = cause !== slow && this.#context.drainDeadline?.isSet === true;
+    const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
     for (const request of this.turns.splice(0)) {
       if (mayYetStart && request.renewalMs !== undefined) request.answerByMs = nowMs + request.renewalMs;
       if (request.answerByMs !== undefined && request.answerByMs <= nowMs)

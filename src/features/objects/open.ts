@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
-import { BusClosedError, messageOf } from "../../kernel/errors/errors.ts";
+import { BusClosedError, CallFailedError, messageOf } from "../../kernel/errors/errors.ts";
 import { nameOfNode, type Pid } from "../../kernel/ids.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
@@ -52,6 +52,7 @@ export function openObjects(
     messageLimit: message,
     ...limitsOf(limits),
     mailboxBytes: core.memory.mailbox,
+    inboundBytes: core.memory.inbound,
     pending: core.memory.pending,
     ...{ callbacks: core.callbacks, failures: core.failures, runQueue: core.runQueue },
     onShed: (type, trace) => {
@@ -140,7 +141,8 @@ function sendingOf({
       const details = { object: type, key, error: messageOf(error) };
       if (why === "threw") {
         core.counts.messages.handlerErrors += 1;
-        log.warn(details, SEND_FAILED_WARNING, trace);
+        const cause = error instanceof CallFailedError ? error.cause : error;
+        log.warn({ ...details, cause }, SEND_FAILED_WARNING, trace);
         return;
       }
       const message = core.drainDeadline.isSet ? SEND_LOST_IN_DRAIN_WARNING : SEND_LOST_WARNING;

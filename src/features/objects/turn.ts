@@ -19,6 +19,8 @@ export interface Turn {
   readonly firstSentMs?: number | undefined;
   /** The size of the encoded arguments. */
   readonly bytes?: number;
+  /** Set for a one-way message without a timeout: how long it would wait as a call. */
+  readonly renewalMs?: number | undefined;
   /** True while the call must not start, because its store is probably too slow for it. */
   readonly isHeld?: boolean;
   /** The objects that are waiting for this call's result. */

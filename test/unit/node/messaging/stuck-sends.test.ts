@@ -75,3 +75,20 @@ test("an outage of the lease servers makes neither flushed() nor send() fail", (
     },
     { outboundBytes: 2 * 1024 * 1024 },
   ));
+
+test("one object's backlog leaves memory for calls to other objects of its type", () =>
+  onTwoNodes(
+    async (sim, a, b) => {
+      const calls = { add: () => sim.sleep(1_000), size: (_self: unknown, text: string) => text.length };
+      const Slow = defineObject("counter", { state: () => 0, calls });
+      b.host(Slow);
+      const text = "x".repeat(100_000);
+      for (let sent = 0; sent < 70; sent += 1) {
+        a.send(TO, { call: "add", args: [text] });
+        await a.object(Slow, "other").size(text);
+        await sim.sleep(500);
+      }
+      expect(a.stats().discarded?.limit).toBeGreaterThan(0);
+    },
+    { inboundBytes: 4_000_000 },
+  ));

@@ -5,6 +5,9 @@ import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 
+/** What `limits.inboundBytes` counts for a queued message besides its arguments, roughly. */
+const MESSAGE_BYTES = 1_500;
+
 /** Returns the refusal for a call that cannot finish before its timeout. */
 export function timeoutRefusal({ caller }: Pick<Turn, "caller">): HostReply {
   return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
@@ -51,6 +54,8 @@ export class TurnBacklog {
   #bytes = 0;
   #counted = 0;
   #isUsed = true;
+  /** When the queue was last empty. */
+  #sinceMs = 0;
 
   constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
     this.#cluster = cluster;
@@ -71,7 +76,10 @@ export class TurnBacklog {
       refusal = this.#limitReached(turn, saving);
     }
     if (refusal !== undefined) return refusal;
-    if (turns.length === 0) this.#shedder.filled(this.#now());
+    if (turns.length === 0) {
+      this.#sinceMs = this.#now();
+      this.#shedder.filled(this.#sinceMs);
+    }
     if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
     this.#count(turn, 1);
@@ -91,14 +99,21 @@ export class TurnBacklog {
     return mayBegin;
   }
 
-  #limitReached({ bytes = 0 }: Turn, saving: number): HostReply | undefined {
-    const { mailbox, mailboxBytes } = this.#cluster;
+  #limitReached({ bytes = 0, renewalMs }: Turn, saving: number): HostReply | undefined {
+    const { inboundBytes, mailbox, mailboxBytes } = this.#cluster;
     const turns = this.#turns;
     if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
     if (this.#counted !== turns.length) {
       this.#counted = turns.length;
       this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
     }
+    // Sends do not expire, so a lasting backlog would take the memory that all objects of the type share.
+    if (
+      renewalMs !== undefined &&
+      !inboundBytes.allows(this.#bytes + MESSAGE_BYTES * turns.length, 1 / 2) &&
+      this.#now() - this.#sinceMs > renewalMs
+    )
+      return [FULL, "inboundBytes", inboundBytes.bytes];
     const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
     return isFull ? [FULL, "mailboxBytes", mailboxBytes.bytes] : undefined;
   }

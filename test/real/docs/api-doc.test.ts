@@ -71,7 +71,7 @@ const LEASE: Record<Exclude<keyof Lease, symbol>, true> = {
   ...{ isHeld: true, remainingMs: true, release: true },
 };
 const STRICT_REGISTER: Record<keyof StrictRegisterOptions, true> = {
-  ...{ meta: true, wait: true, onLost: true, timeoutMs: true, signal: true },
+  ...{ meta: true, wait: true, onLost: true, duringDrain: true, timeoutMs: true, signal: true },
 };
 const HOLDER: Record<keyof StrictHolder, true> = { pid: true, node: true, token: true, meta: true };
 const REPORT: Record<keyof testing.SimulationReport, true> = { seeds: true, events: true, virtualMs: true };

@@ -279,12 +279,14 @@ export class NodeDownError extends RollcallError {
 
   constructor(
     readonly node: NodeId,
-    why: "down" | "leaving" = "down",
+    why: "down" | "leaving" | "draining" = "down",
   ) {
     super(
       why === "down"
         ? `Node ${node} is down.`
-        : `Node ${node} is shutting down and accepts no new registrations.`,
+        : why === "draining"
+          ? `Node ${node} is draining, and its processes accept no more calls from other nodes.`
+          : `Node ${node} is shutting down and accepts no new registrations.`,
     );
   }
 }

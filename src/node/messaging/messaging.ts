@@ -26,6 +26,7 @@ import type { HolderRoute } from "../routes/route.ts";
 import { type CloseRequest, RouteReceiver } from "../routes/route-receiver.ts";
 import type { OutgoingCall, RoutedName, Transport } from "../routes/types.ts";
 import type { Leases } from "../strict/leases.ts";
+import { RETRY_MS } from "../strict/limits.ts";
 import type {
   Address,
   CallOptions,
@@ -45,6 +46,11 @@ import {
   pidOfAddress,
 } from "./addressing.ts";
 import { startOutgoing } from "./tracing.ts";
+
+/** Senders keep resending what a drain refuses. The node may stay this long, even past its deadline, to return the last resend. */
+const RESEND_GRACE = { minMs: 2_000, roundTrips: 8 } as const;
+/** A lookup that was answered just before the release of a name can cause one more resend within this time. */
+const STALE_LOOKUP = { minMs: 100, roundTrips: 2 } as const;
 
 /** A resolved address: a pid, a name that has its own sender, or undefined for a name without a holder. */
 type Target = Pid | RoutedName | undefined;
@@ -188,15 +194,23 @@ export class Messaging {
    * Lets the messages to names move on, when the node stops gracefully. Never rejects.
    *
    * @param released resolves when lookups no longer find this node
+   * @param isDrained false if `stop()` ends the node
    */
-  async finish(released: Promise<void> | undefined): Promise<void> {
-    const { clock, drainDeadline, limits, machine, self } = this.#core;
-    const leftMs = (): number => drainDeadline.endsAtMs - monotonicNow(clock);
+  async finish(released: Promise<void> | undefined, isDrained: boolean): Promise<void> {
+    const { clock, drainDeadline, limits, machine, processes, roundTrips, self } = this.#core;
+    const hasRefused = this.receiver.hasRefusedForDrain;
+    const graceEndsAtMs = hasRefused ? monotonicNow(clock) + roundTrips.waitMs(RESEND_GRACE) : 0;
+    const leftMs = (): number => Math.max(drainDeadline.endsAtMs, graceEndsAtMs) - monotonicNow(clock);
+    const pause = (ms: number) => new Promise<void>((resolve) => clock.after(ms, resolve));
     if (drainDeadline.isSet && this.receiver.hasStrictSenders && leftMs() > 0) {
       await released;
+      if (hasRefused) await pause(roundTrips.waitMs(STALE_LOOKUP));
       const peers = machine.nodes().flatMap(({ id }) => (id === self || machine.isSuspect(id) ? [] : id));
-      await this.receiver.awaitLateMessages(peers);
+      await this.receiver.awaitLateMessages(peers, graceEndsAtMs);
     }
+    // A drain that refuses messages has not waited for these sends yet.
+    while (isDrained && !processes.acceptsRemote && this.senders.holdsSends && leftMs() > 0)
+      await pause(RETRY_MS.first);
     await this.senders.finish(Math.min(limits.callMs, leftMs()));
   }
 

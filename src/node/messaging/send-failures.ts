@@ -28,7 +28,7 @@ export function failUnsent(
       cause: "threw",
       reason: { kind: "error", error: cause },
       ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
-      ...{ isNotBegun: false, isBehindAsync: false },
+      ...{ isNotBegun: false, isBehindAsync: false, isDraining: false },
     });
     if (!outbox.sendCallNotice(to, failure)) counts.messages.repliesDropped += 1;
   }

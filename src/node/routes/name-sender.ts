@@ -11,7 +11,7 @@ import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { capTimeout, monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
-import { NotHolderError } from "../../runtime/calls/reply.ts";
+import { DrainingError, NotHolderError } from "../../runtime/calls/reply.ts";
 import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import type { DiscardReason } from "../../runtime/telemetry/counts.ts";
 import {
@@ -387,6 +387,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   /** True if the call did not begin because its holder is gone. */
   #isRefusal(error: unknown): boolean {
+    if (error instanceof DrainingError) return false;
     const Gone = this.name.isStrict ? NotHolderError : NoSuchProcessError;
     return (error instanceof Gone || error instanceof NodeDownError) && error.outcome === "none";
   }

@@ -3,10 +3,11 @@ import {
   CallCircleError,
   CallFailedError,
   LimitExceededError,
+  NodeDownError,
   NoSuchProcessError,
   type RollcallError,
 } from "../../kernel/errors/errors.ts";
-import type { NodeId, Pid } from "../../kernel/ids.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { spanOf, type TracePosition } from "../../kernel/telemetry/span-context.ts";
 import { MAX_NAME_BYTES } from "../../kernel/validation/text.ts";
 import { Value } from "../../kernel/values/value.ts";
@@ -38,10 +39,23 @@ export interface Failure {
   readonly isNotBegun?: boolean | undefined;
   /** For `mailboxFull`: true if the queue waits for an `async` handler, so that a higher `concurrency` may help. */
   readonly isBehindAsync?: boolean | undefined;
+  /** For `noSuchProcess`: true if a drain refuses the call. */
+  readonly isDraining?: boolean | undefined;
 }
 
 /** The failure of a call that arrived after its process had ended. */
 export const NO_SUCH_PROCESS: Failure = { cause: "noSuchProcess", isNotBegun: true };
+
+/** The failure of a call that arrived after the `acceptMs` of a drain. */
+export const DRAINING: Failure = { ...NO_SUCH_PROCESS, isDraining: true };
+
+/** A drain has refused the call. The callee keeps its strict names, so a new lookup would not help. */
+export class DrainingError extends NodeDownError {
+  constructor(node: NodeId) {
+    super(node, "draining");
+    this.name = "NodeDownError";
+  }
+}
 
 /** Returns the failure of a call that did not start. With `notHolder`, the caller of a strict name repeats its lookup. */
 export function undelivered({ strictKey }: { readonly strictKey: string | undefined }): Failure {
@@ -256,6 +270,7 @@ export class RemoteReply extends SignalledReply implements ReplyTo {
       limit,
       isNotBegun,
       isBehindAsync,
+      isDraining: failure.isDraining === true,
     } as const;
     if (cause !== "threw") {
       this.#sendBrief({ ...header, reason: undefined, trace: undefined });
@@ -321,6 +336,7 @@ export function callError(callee: Pid, failure: Failure): RollcallError {
     case "notHolder":
       return markNotStarted(new NotHolderError(callee));
     case "noSuchProcess":
+      if (failure.isDraining === true) return markNotStarted(new DrainingError(nodeOfPid(callee)));
       return failure.isNotBegun === true
         ? markNotStarted(new NoSuchProcessError(callee))
         : new NoSuchProcessError(callee);

@@ -30,6 +30,8 @@ export class Delivery {
   isLate = false;
   /** True if the `onStop` of an object waits for the reply. */
   isForOnStop = false;
+  /** True if a drain has refused this routed send, which only waits for its turn to go back. */
+  declare isRefused?: true;
   /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
   #content: unknown;

@@ -50,6 +50,8 @@ export interface DiscardCounts {
   nodeDown: number;
   /** Their sender did not join the cluster in time. Messages that were sent together count as one. */
   tooEarly: number;
+  /** They came from another node after the `acceptMs` of a drain. A broadcast counts once for each receiver. */
+  draining: number;
   /** The node stopped, or its drain reached the deadline. */
   stopped: number;
 }
@@ -84,6 +86,7 @@ export class Counts {
     timeout: 0,
     nodeDown: 0,
     tooEarly: 0,
+    draining: 0,
     stopped: 0,
   };
   /** The program's own messages to processes and groups. A broadcast counts once. */

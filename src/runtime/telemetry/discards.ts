@@ -28,6 +28,8 @@ const WARNINGS: Readonly<Record<DiscardReason, string | undefined>> = {
   timeout: "Messages were dropped, because no receiver took them in time.",
   nodeDown: "Queued messages were dropped, because the node of their receiver is down.",
   tooEarly: "Messages were dropped, because their sender did not join the cluster in time.",
+  draining:
+    "Messages from other nodes were dropped, because this node is draining and its acceptMs has passed.",
   // The shell logs their total, because a rate-limited warning would count only the first mailbox.
   stopped: undefined,
 };

@@ -133,8 +133,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/drain.ts",
-        find: "pendingNotices === 0 && core.processes.idle",
-        replace: "pendingNotices === 0 || core.processes.idle",
+        find: "pendingNotices.size === 0 && processes.idle",
+        replace: "pendingNotices.size === 0 || processes.idle",
       },
     ],
     detectedBy: ["a draining node waits for its processes", "a draining node answers pending calls"],

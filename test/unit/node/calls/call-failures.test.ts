@@ -126,6 +126,7 @@ describe("error traces on the wire", () => {
       limit: undefined,
       isNotBegun: false,
       isBehindAsync: false,
+      isDraining: false,
     });
     const [read] = userMessages.decodeAll(encoded);
     expect(read).toMatchObject({ kind: "failure", trace: undefined });
@@ -147,6 +148,7 @@ describe("error traces on the wire", () => {
         limit: undefined,
         isNotBegun: false,
         isBehindAsync: false,
+        isDraining: false,
       });
     expect(userMessages.decodeAll(encode(trace.causes))).toHaveLength(1);
     const text = Buffer.from(encode(trace.causes)).toString("latin1");

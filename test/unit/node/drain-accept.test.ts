@@ -1,0 +1,174 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, createPubSub, defineObject, defineService } from "../../../src/index.ts";
+import { type Simulation, simulate } from "../../../src/testing.ts";
+
+type Nodes = [ClusterNode, ClusterNode, ClusterNode];
+
+const hang = () => new Promise<never>(() => {});
+const range = (length: number) => Array.from({ length }, (_, index) => index);
+
+/** Returns the warnings about drains and lost messages. */
+async function run(workload: (sim: Simulation, nodes: Nodes) => Promise<void>) {
+  const lines: object[] = [];
+  const warn = (details: object, message: string) => {
+    if (/drain|dropped/.test(message)) lines.push({ ...details, message });
+  };
+  const options = { logger: { debug() {}, info() {}, warn, error: warn } };
+  await simulate({ seed: "1", options, workload: (sim) => workload(sim, [...sim.nodes] as Nodes) });
+  return lines;
+}
+
+/** Calls `send` every 20 ms until the drain has ended, and returns how often. */
+async function sendDuring(sim: Simulation, drain: Promise<unknown>, send: (index: number) => unknown) {
+  let isOver = false;
+  void drain.then(() => (isOver = true));
+  let count = 0;
+  for (; !isOver; await sim.sleep(20)) send(count++);
+  return count;
+}
+
+async function holdWithStandby(
+  name: string,
+  holder: ClusterNode,
+  standby: ClusterNode,
+  handle: (message: unknown, node: ClusterNode) => unknown,
+) {
+  const register = (node: ClusterNode) =>
+    node.strictNames.register(
+      name,
+      node.spawn((message) => handle(message, node)),
+      { wait: true, timeoutMs: 600_000 },
+    );
+  await register(holder);
+  register(standby).catch(() => {});
+}
+
+test.each(["pid", "group", "table", "bus"] as const)("acceptMs ends a busy drain: %s", async (kind) => {
+  const warnings = await run(async (sim, [a, b]) => {
+    let running = 0;
+    const handle = async () => {
+      running += 1;
+      await sim.sleep(50);
+      running -= 1;
+    };
+    const routing = kind === "bus" ? "bus" : "table";
+    const pubsub = createPubSub(b, { routing });
+    createPubSub(a, { routing }).subscribe("work", handle);
+    const { pid } = a.spawn(handle);
+    a.groups.join("work", pid);
+    await a.settled();
+    a.send(pid, 0);
+    await sendDuring(sim, a.drain({ acceptMs: 200, deadlineMs: 2_000 }), (index) => {
+      if (kind === "pid") b.send(pid, index);
+      else if (kind === "group") b.groups.publish("work", index);
+      else pubsub.broadcast("work", index);
+    });
+    expect(running).toBe(0);
+  });
+  expect(warnings).toMatchObject([{ reason: "draining" }]);
+});
+
+test("acceptMs refuses remote calls only after onNotice has settled", async () => {
+  await run(async (sim, [a, b]) => {
+    const { pid } = a.spawn(() => "answer", { onNotice: () => sim.sleep(500) });
+    await a.strictNames.register("job", pid, { wait: true });
+    a.send(
+      a.spawn(() => sim.sleep(2_000)),
+      0,
+    );
+    void a.drain();
+    const drained = a.drain({ acceptMs: 0 });
+    await sim.sleep(100);
+    expect(await b.call(pid, 0)).toBe("answer");
+    await sim.sleep(500);
+    const refusal = { code: "NODE_DOWN", outcome: "none", message: expect.stringContaining("is draining") };
+    for (const to of [pid, { strictName: "job" }]) await expect(b.call(to, 0)).rejects.toMatchObject(refusal);
+    expect(await a.call(pid, 0)).toBe("answer");
+    expect(await a.call(b.spawn(() => "reply").pid, 0)).toBe("reply");
+    await drained;
+  });
+});
+
+test("acceptMs fails no call to a service, object or singleton", async () => {
+  const Service = defineService("service", { calls: { get: () => 1 } });
+  const Thing = defineObject("thing", { state: () => 0, calls: { get: () => 1 } });
+  await run(async (sim, [a, b, c]) => {
+    for (const node of [a, c]) {
+      node.serve(Service);
+      node.host(Thing);
+      await node.singleton("job", () => ({ handle: () => 1 })).ready();
+    }
+    await sim.sleep(1_000);
+    const callAll = (key: number) => [
+      b.service(Service).get(),
+      b.object(Thing, `${key}`).get(),
+      b.call({ name: "job" }, 0),
+    ];
+    const calls = range(6).flatMap(callAll);
+    const [answers] = await Promise.all([Promise.all(calls), a.drain({ acceptMs: 0 })]);
+    expect(answers).toEqual(Array(18).fill(1));
+  });
+});
+
+test.each([
+  ["the holder finishes its mailbox", 5_000, 0],
+  ["the deadline cuts the mailbox short", 400, 0],
+  ["other work outlasts the deadline", 2_000, 9_000],
+])("refused sends to a strict name keep their order: %s", async (_, deadlineMs, otherWorkMs) => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    let onHolder = 0;
+    await holdWithStandby("job", a, c, (message, node) => {
+      handled.push(message);
+      onHolder += Number(node === a);
+      return node === a ? sim.sleep(50) : undefined;
+    });
+    for (const index of range(20)) b.send({ strictName: "job" }, index);
+    await sim.eventually(() => handled.length > 0);
+    a.send(
+      a.spawn(() => sim.sleep(otherWorkMs)),
+      0,
+    );
+    const more = await sendDuring(sim, a.drain({ acceptMs: 100, deadlineMs }), (index) =>
+      b.send({ strictName: "job" }, 20 + index),
+    );
+    await sim.sleep(3_000);
+    expect(handled).toEqual(range(20 + more));
+    expect(onHolder >= 20).toBe(deadlineMs > 400);
+    expect(onHolder).toBeLessThan(28);
+  });
+  expect(warnings).toHaveLength(deadlineMs === 5_000 ? 0 : 1);
+});
+
+test("two draining nodes that refuse each other's sends both finish", async () => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    for (const node of [a, b]) await holdWithStandby(node.name, node, c, (message) => handled.push(message));
+    const drain = (node: ClusterNode, other: ClusterNode) => {
+      const work = async () => {
+        await sim.sleep(200);
+        node.send({ strictName: other.name }, "late");
+        await sim.sleep(1_000);
+      };
+      node.send(node.spawn(work), 0);
+      return node.drain({ acceptMs: 0, deadlineMs: 5_000 });
+    };
+    await Promise.all([drain(a, b), drain(b, a)]);
+    await sim.sleep(1_000);
+    expect(handled).toEqual(["late", "late"]);
+  });
+  expect(warnings).toEqual([]);
+});
+
+test.each([0, 2])("the deadline logs one warning, with %i messages queued", async (messages) => {
+  const warnings = await run(async (_sim, [a]) => {
+    const pubsub = createPubSub(a);
+    pubsub.subscribe("work", hang);
+    for (const index of range(messages + 1)) pubsub.broadcast("work", index);
+    await a.drain({ deadlineMs: 500 });
+  });
+  const message = expect.stringContaining("acceptMs");
+  expect(warnings).toMatchObject([
+    { busy: ['listener (topic "work")'], message, ...(messages > 0 && { reason: "stopped", messages }) },
+  ]);
+});

@@ -30,8 +30,8 @@ export const SENDS: readonly Mutant[] = [
     tier: "sends",
     edits: [
       {
-        file: "src/node/shell.ts",
-        find: "const messages = core.counts.discarded.stopped;",
+        file: "src/node/stop-warning.ts",
+        find: "const messages = counts.discarded.stopped;",
         replace: "const messages = 0;",
       },
     ],

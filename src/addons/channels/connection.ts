@@ -69,6 +69,12 @@ const NOT_RENEWED = errorReply(undefined, "none");
 const TOO_FAST = "This client sends more than the server's limits allow. Try again later.";
 const RATE_LIMITED = JSON.stringify({ outcome: "none", code: "RATE_LIMITED", message: TOO_FAST });
 const JOIN_RATE_LIMITED = JSON.stringify({ reason: "rate limited", message: TOO_FAST });
+const DRAINING = JSON.stringify({
+  outcome: "none",
+  code: "DISCONNECTED",
+  reason: "draining",
+  message: "The server is shutting down. Try again after the reconnect.",
+});
 /** Each is logged only the first time, because any client can cause them. */
 const WARNINGS: Partial<Record<RefusalCause, string>> = {
   channels: "A client tried to join too many topics (see limits.channels).",
@@ -110,7 +116,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   readonly #budget: ConnectionBudget;
   readonly #frames: FrameQueue;
   #unanswered = 0;
-  /** `draining`: new frames are ignored, and the connection closes once its events are answered. */
+  /** `draining`: no new frame starts, and the connection closes once its events are answered. */
   #phase: "open" | "draining" | "closed" = "open";
   /** Set by `disconnect`. Nothing else is sent from then on. */
   #backlogs: readonly Backlog[] | undefined;
@@ -254,8 +260,13 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     void inEmptyContext(() => this.#frames.flush());
     if (this.#phase !== "open" || this.#backlogs !== undefined) return;
     this.#phase = "draining";
-    this.#frames.close();
     this.#cancelDrain = systemClock().after(timeoutMs, () => this.close("restart"));
+    this.#frames.close((header) => {
+      // Clients repeat unanswered joins and object calls on the next server. An error reply would fail such a call.
+      const isRoom = this.channels.get(header.topic)?.definition.kind === "channel";
+      if (isRoom && header.event !== "phx_join" && header.event !== "phx_leave")
+        this.#reply(header, { status: "error", json: DRAINING });
+    });
     this.closeIfDrained();
   }
 

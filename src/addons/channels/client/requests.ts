@@ -17,7 +17,7 @@ interface Request {
   readonly elapsedMs: () => number;
   readonly settle: (error: ChannelError | undefined, value?: unknown) => void;
   /** The time since it was first sent. Undefined while it is unsent. */
-  ageMs?: () => number;
+  ageMs?: (() => number) | undefined;
   isRepeat?: boolean;
   /** True if it was made with other parameters than the last join had. */
   isForNextJoin: boolean;
@@ -33,6 +33,8 @@ export class Requests {
   #unsent = new Set<Request>();
   /** Requests that await their reply in this join, by ref. */
   readonly #sent = new Map<string | null, Request>();
+  /** True once a draining server has returned a push. Later ones wait with it for the next join. */
+  #isDraining = false;
 
   /** @param refusal gives the reason why the topic is not joined, if the server has told one */
   constructor(private readonly refusal: () => string | undefined) {}
@@ -77,7 +79,7 @@ export class Requests {
     send: (event: string, payload: unknown) => Sent,
   ): void {
     for (const request of this.#unsent) {
-      if (request.isForNextJoin && !isLastJoin) return;
+      if (this.#isDraining || (request.isForNextJoin && !isLastJoin)) return;
       this.#unsent.delete(request);
       // Timers are late in a background tab and after sleep.
       if (request.elapsedMs() >= REQUEST_MS) {
@@ -108,6 +110,11 @@ export class Requests {
     if (!request) return;
     const { value, outcome = "unknown", code, message = "The request failed on the server." } = response;
     if (status === "ok") request.settle(undefined, value);
+    else if (response.reason === "draining") {
+      this.#isDraining = true;
+      this.#sent.delete(ref);
+      request.frame = request.ageMs = undefined;
+    }
     // The server's outcome is that of the repeat. The first attempt may have taken effect.
     else request.settle(new ChannelError(request.isRepeat ? "unknown" : outcome, code, message));
   }
@@ -123,6 +130,7 @@ export class Requests {
       if (!repeats) fail(request, "DISCONNECTED", "The channel was disconnected before the reply.");
     }
     this.#sent.clear();
+    this.#isDraining = false;
     this.#unsent = new Set(this.#pending);
   }
 

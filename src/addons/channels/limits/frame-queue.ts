@@ -77,6 +77,7 @@ export class FrameQueue {
   /** Heartbeats and renewals that arrived between two slices, each with the value of `#shifted` at which it is due. */
   #controls: (readonly [due: number, arrival: Arrival])[] | undefined;
   #isOpen = true;
+  #onDropped: ((header: Header) => void) | undefined;
   #sliceMs = 0;
   #sliceEndedAtMs = 0;
   /** From then on a full queue refuses frames instead of pausing. Undefined until the present backlog first pauses. */
@@ -100,11 +101,12 @@ export class FrameQueue {
 
   receive(frame: Incoming): void {
     const bytes = Buffer.byteLength(frame);
-    if (!this.#isOpen) {
-      this.countExcess(1 + bytes / EXCESS_BYTES);
-      return;
-    }
     try {
+      if (!this.#isOpen) {
+        this.countExcess(1 + bytes / EXCESS_BYTES);
+        this.#onDropped?.(decodeHeader(frame));
+        return;
+      }
       const header = decodeHeader(frame);
       const isJoin = header.event === "phx_join";
       this.#add({ frame, header, bytes, isJoin, atMs: monotonicMs(), values: UNCOUNTED });
@@ -144,12 +146,16 @@ export class FrameQueue {
     while (this.#step());
   }
 
-  /** Drops the waiting frames, and ignores further ones. */
-  close(): void {
+  /** Drops the waiting frames, and all further ones. */
+  close(onDropped?: (header: Header) => void): void {
     this.#isOpen = false;
+    this.#onDropped = onDropped;
     this.#controls = undefined;
     this.#cancelWait?.();
-    while (this.#queue.length > 0) this.#shift();
+    for (let next = this.#queue[0]; next !== undefined; next = this.#queue[0]) {
+      this.#shift();
+      onDropped?.(next.header);
+    }
   }
 
   get #isFull(): boolean {

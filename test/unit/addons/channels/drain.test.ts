@@ -1,0 +1,80 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { expect, test } from "vitest";
+import { WebSocket } from "ws";
+import { z } from "zod";
+import { createChannels } from "../../../../src/channels.ts";
+import { connect } from "../../../../src/channels-client.ts";
+import { checked, defineObject } from "../../../../src/index.ts";
+import { simulate } from "../../../../src/testing.ts";
+import { serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
+import { Shells } from "../../../support/clusters/shells.ts";
+
+const Counter = defineObject("counter", {
+  state: () => ({ count: 0 }),
+  calls: { add: checked(z.object({}), (self) => ++self.state.count) },
+  reads: { count: (state) => state.count },
+});
+
+test("a busy client's pushes and calls run once, in order, across a drain", { tags: "slow" }, () =>
+  simulate({
+    seeds: 1,
+    nodes: 2,
+    async workload(sim) {
+      const handled: number[] = [];
+      const urls: string[] = [];
+      for (const node of sim.nodes) {
+        const server = createServer();
+        node.host(Counter);
+        createChannels(node, { connect: () => ({ id: "ann" }) })
+          .channel("doc", {
+            join: () => true,
+            accepts: { edit: z.object({ index: z.number() }) },
+            // Slower than the client, so that some push is always unanswered.
+            on: { edit: ({ index }) => sim.sleep(130).then(() => handled.push(index)) },
+          })
+          .live("counter:*", Counter, { join: () => true, read: "count", calls: ["add"] })
+          .attach(server);
+        void node.closed.then(() => server.close());
+        await once(server.listen(0, "127.0.0.1"), "listening");
+        urls.push(`http://127.0.0.1:${(server.address() as AddressInfo).port}/socket`);
+      }
+      await sim.settle();
+      const client = connect(urls, { transport: WebSocket });
+      const indexes = Array.from({ length: 30 }, (_, index) => index);
+      const [pushes, calls]: [unknown[], unknown[]] = [[], []];
+      for (const index of indexes) {
+        pushes.push(client.channel("doc").push("edit", { index }).catch(String));
+        calls.push(client.live("counter:1").calls["add"]?.({}).catch(String));
+        if (index === 15) void sim.nodes[0]?.drain();
+        await sim.sleep(100);
+      }
+      const counts = indexes.map((index) => index + 1);
+      expect(await Promise.all(pushes)).toEqual(counts);
+      expect(await Promise.all(calls)).toEqual(counts);
+      expect(handled).toEqual(indexes);
+      client.close();
+    },
+  }),
+);
+
+test("a draining connection refuses queued and new pushes with the outcome none", async () => {
+  const shells = new Shells("channel drain");
+  const served = serveWithoutSockets(await shells.start("a"), { limits: { inboundMessages: 1 } });
+  served.app.channel("doc", {
+    join: () => true,
+    accepts: { edit: z.object({}) },
+    on: { edit: () => new Promise(() => {}) },
+  });
+  const { connection, send, transport } = served.connect({ id: "ann" });
+  send("1", "1", "doc", "phx_join", {});
+  await shells.run(200);
+  for (const ref of ["running", "queued"]) send("1", ref, "doc", "edit", {});
+  connection.drain(1_000);
+  send("1", "new", "doc", "edit", {});
+  const refusal = { status: "error", response: { outcome: "none", code: "DISCONNECTED" } };
+  expect(transport.take().slice(1)).toMatchObject(
+    ["queued", "new"].map((ref) => ["1", ref, "doc", "phx_reply", refusal]),
+  );
+});

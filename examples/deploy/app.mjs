@@ -81,6 +81,6 @@ const cutOff = setTimeout(() => server.closeAllConnections(), closeMs);
 await once(TcpServer.prototype.close.call(server), "close");
 clearTimeout(cutOff);
 // 3. Hand the objects over. The probe port closes when the node has stopped.
-await node.drain({ deadlineMs: drainMs });
+await node.drain({ acceptMs: 1_000, deadlineMs: drainMs });
 await pool?.end();
 console.log("Drained.");

@@ -31,7 +31,7 @@ io.on("connection", (socket) => {
 for (const signal of ["SIGINT", "SIGTERM"])
   process.on(signal, async () => {
     await io.close(); // first: it hands the sessions to another server
-    await node.drain();
+    await node.drain({ acceptMs: 1_000 });
   });
 
 httpServer.listen(port, "127.0.0.1", () => console.log(`Open http://127.0.0.1:${port}/`));

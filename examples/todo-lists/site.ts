@@ -38,7 +38,7 @@ server.listen(port, "127.0.0.1", () =>
 
 /** Moves the lists and the pages to the other node. */
 async function end(): Promise<void> {
-  await node.drain();
+  await node.drain({ acceptMs: 1_000 });
   process.exit();
 }
 for (const event of ["SIGINT", "SIGTERM", "disconnect"]) process.on(event, end);

@@ -45,7 +45,7 @@ export interface ShardLeases {
   register(
     name: string,
     pid: Process,
-    options: WaitingOptions & { readonly wait: true; readonly onLost: "notify" },
+    options: WaitingOptions & { readonly wait: true; readonly onLost: "notify"; readonly duringDrain: true },
   ): Promise<ShardLease>;
 }
 

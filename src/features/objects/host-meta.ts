@@ -47,6 +47,13 @@ export interface HostMeta {
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
   readonly holdsSends?: true;
+  /** Bitmap of the shards for which the host has handed-over states, but not the name. Missing if none, and for nodes up to 0.5.0. */
+  readonly inTransit?: Uint8Array;
+}
+
+export function hasInTransit({ meta }: HostView, shard: number): boolean {
+  const { inTransit } = meta as HostMeta;
+  return inTransit instanceof Uint8Array && hasBit(inTransit, shard);
 }
 
 export function holdsSends({ meta }: HostView): boolean {

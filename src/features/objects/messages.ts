@@ -11,6 +11,10 @@ import type { Version } from "./version.ts";
  */
 export type CallLink = readonly [type: string, key: string, pid: Pid, call: number, isStopping?: boolean];
 
+export function isOnStop([, , , , isStopping]: CallLink): boolean {
+  return isStopping === true;
+}
+
 /** A request to run a call or a read on an object. */
 export type CallRequest = readonly [
   kind: typeof CALL,

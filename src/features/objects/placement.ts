@@ -1,6 +1,7 @@
 import type { Pid } from "../../kernel/ids.ts";
+import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import type { HostView } from "./cluster.ts";
-import { type HostMeta, hostMetaOf } from "./host-meta.ts";
+import { type HostMeta, hasInTransit, hostMetaOf } from "./host-meta.ts";
 import { assign, hasBit, SHARDS } from "./shards.ts";
 
 /** This node's view of the shards of one type: which host owns each shard, and which host should. */
@@ -12,6 +13,7 @@ export class Placement {
   /** A fingerprint of the eligible hosts, and the shard assignment computed from them. */
   #candidates = "";
   #assigned: readonly (HostView | undefined)[] = [];
+  #nextUpdate: Deferred<void> | undefined;
 
   constructor(type: string) {
     this.#type = type;
@@ -19,6 +21,8 @@ export class Placement {
 
   /** @returns true if the eligible hosts have changed, so that shards were reassigned */
   update(hosts: readonly HostView[]): boolean {
+    this.#nextUpdate?.resolve();
+    this.#nextUpdate = undefined;
     this.#owners.fill(undefined);
     this.#hosts = hosts.flatMap((host) => {
       const meta = hostMetaOf(host);
@@ -51,6 +55,13 @@ export class Placement {
   /** Returns a host other than `owner` that advertises the shard. */
   otherOwnerOf(shard: number, owner: Pid): Pid | undefined {
     return this.#hosts.find(({ host, meta }) => host.pid !== owner && hasBit(meta.shards, shard))?.host.pid;
+  }
+
+  /** If a host other than `owner` has states of the shard in transit, returns a promise for the next update. */
+  transitWait(shard: number, owner: Pid): Promise<void> | undefined {
+    if (!this.#hosts.some(({ host }) => host.pid !== owner && hasInTransit(host, shard))) return undefined;
+    this.#nextUpdate ??= deferred();
+    return this.#nextUpdate.promise;
   }
 
   #findOwner(shard: number): HostView | undefined {

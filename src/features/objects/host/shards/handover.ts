@@ -46,13 +46,21 @@ interface HandoverOptions {
   readonly placement: Placement;
   /** Called when this node has taken over a shard from another node. */
   onTaken(shard: number): void;
+  /** Keeps other hosts from taking the shard, until the returned function is called. */
+  announceTransit(shard: number): () => void;
 }
 
-/** Sends the states of objects without a store to the next owner of their shard, and receives such states. */
+/**
+ * Sends the states of objects without a store to the next owner of their shard, and receives such states. A host announces the
+ * states that it has without their shard's name. Otherwise:
+ *
+ * 1. It confirms the states, and the previous owner releases the name.
+ * 2. A host that has just joined gets the name, and starts the objects from their initial state.
+ */
 export class Handover {
   readonly #options: HandoverOptions;
   /** States of shards that this node is releasing but that are already assigned to it again. */
-  readonly #retained = new Map<number, HandoverRecords>();
+  readonly #retained = new Map<number, { records: HandoverRecords; endTransit(): void }>();
   /** Number of states that are on their way to another host. */
   #unconfirmed = 0;
 
@@ -79,19 +87,23 @@ export class Handover {
 
   /** Called when this node has released the shard's name, and may register it again. */
   released(shard: number): void {
-    const records = this.#retained.get(shard);
+    const retained = this.#retained.get(shard);
     this.#retained.delete(shard);
-    if (records !== undefined) this.receive(shard, records);
+    if (retained === undefined) return;
+    this.receive(shard, retained.records);
+    retained.endTransit();
   }
 
   /** Receives handed-over states, and acquires their shard. Otherwise the shard's next owner would start without them. */
   receive(shard: number, records: HandoverRecords): void {
     const { cluster, onTaken, ownership, settings, table } = this.#options;
+    const endTransit = records.length > 0 ? this.#options.announceTransit(shard) : undefined;
     const notify = (isOwned: boolean): void => {
       if (!isOwned) {
-        void this.#forward(shard, records);
+        void this.#forward(shard, records).then(endTransit);
         return;
       }
+      endTransit?.();
       // Another node may have changed the objects in the store, so the next call must reload them.
       if (settings.store !== undefined) table.reload(shard);
       onTaken(shard);
@@ -117,8 +129,13 @@ export class Handover {
     to = this.#options.placement.assignedTo(shard)?.pid,
   ): Promise<void> {
     const { cluster, ownership, pid, settings } = this.#options;
-    if (to === pid && ownership.isClosing(shard))
-      this.#retained.set(shard, [...(this.#retained.get(shard) ?? []), ...records]);
+    if (to === pid && ownership.isClosing(shard)) {
+      const retained = this.#retained.get(shard) ?? {
+        records: [],
+        endTransit: this.#options.announceTransit(shard),
+      };
+      this.#retained.set(shard, { ...retained, records: [...retained.records, ...records] });
+    }
     if (to === undefined || to === pid) return;
     this.#unconfirmed += records.length;
     for (const part of batchesOf(records, cluster.messageLimit.bytes / 2)) {

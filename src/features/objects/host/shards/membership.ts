@@ -40,6 +40,8 @@ export class HostMembership {
   #leaving: LeaveStage | undefined;
   #onStop: OnStopStage | undefined;
   #hasLeft = false;
+  /** The shard of each batch of states that is in transit on this host. */
+  readonly #inTransit: number[] = [];
 
   constructor(host: MembershipHost, settings: HostSettings, process: Process) {
     const { cluster } = host;
@@ -122,6 +124,18 @@ export class HostMembership {
     this.#publish();
   }
 
+  /** Tells the other hosts not to take the shard, until the returned function is called. */
+  announceTransit(shard: number): () => void {
+    const isNew = !this.#inTransit.includes(shard);
+    this.#inTransit.push(shard);
+    // This must leave before the confirmation, upon which the previous owner releases the name.
+    if (isNew) this.#publish();
+    return () => {
+      this.#inTransit.splice(this.#inTransit.indexOf(shard), 1);
+      this.publishSoon();
+    };
+  }
+
   publishSoon(): void {
     this.#cancelPublish ??= this.#host.cluster.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
   }
@@ -173,6 +187,7 @@ export class HostMembership {
       hasTogether: definition.together !== undefined,
       isAble: this.#isAble,
       ...this.#lostHosts?.meta,
+      ...(this.#inTransit.length > 0 && { inTransit: bitsOf(this.#inTransit) }),
       ...(this.awaitsStore && { awaitsStore: true }),
       ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),

@@ -1,5 +1,5 @@
 import type { Notice } from "../../../../global/types.ts";
-import { LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
+import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
 import { asInternal, SHARD_SCOPE } from "../../../../kernel/internal-symbols.ts";
 import { type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
@@ -61,6 +61,8 @@ interface OwnershipOptions {
   readonly process: Process;
   /** Returns a promise if the node must wait for it before it acquires a shard. */
   hold?(): Promise<void> | undefined;
+  /** Returns a promise while another host has states of the shard in transit. It resolves when that may have changed. */
+  transitWait?(shard: number): Promise<void> | undefined;
   /** Called when the set of owned shards changes. */
   onChanged(): void;
   /**
@@ -249,32 +251,44 @@ export class Ownership {
 
   /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
   async #register(shard: number, waiter: ShardWaiter): Promise<void> {
-    const { cluster, process, strict } = this.#options;
+    const { cluster, process, strict, transitWait } = this.#options;
     const controller = new AbortController();
     const waiting = [waiter];
     this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
     const wait = asInternal({ wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal });
     try {
-      const hold = this.#options.hold?.();
-      if (hold !== undefined) {
-        await Promise.race([hold, new Promise((done) => controller.signal.addEventListener("abort", done))]);
+      let aborted: Promise<unknown> | undefined;
+      for (let hold = this.#options.hold?.() ?? transitWait?.(shard); hold; hold = transitWait?.(shard)) {
+        aborted ??= new Promise((done) => controller.signal.addEventListener("abort", done));
+        await Promise.race([hold, aborted]);
         controller.signal.throwIfAborted();
       }
       const { names, strictNames } = await this.#names();
       const lease = strict
-        ? await strictNames.register(this.#nameOf(shard), process, { ...wait, onLost: "notify" })
+        ? await strictNames.register(this.#nameOf(shard), process, {
+            ...wait,
+            onLost: "notify",
+            duringDrain: true,
+          })
         : undefined;
       if (!strict) await names.register(this.#nameOf(shard), process, wait);
       this.#shards.set(shard, { phase: "held", lease });
-      this.#options.onChanged();
+      // The previous owner gave the states to another host while this one waited for the name.
+      if (transitWait?.(shard) !== undefined) void this.#close(shard, true);
+      else this.#options.onChanged();
     } catch (error) {
       this.#shards.delete(shard);
-      if (!controller.signal.aborted) {
+      // The shard was assigned elsewhere and back. States that wait for it have no other host to go to.
+      if (controller.signal.aborted && this.#assigned.has(shard)) {
+        for (const queued of waiting) this.acquire(shard, queued);
+        return;
+      }
+      if (!controller.signal.aborted && !(error instanceof BusClosedError)) {
         const { type } = this.#options;
         cluster.logger.warn({ object: type, shard, error: messageOf(error) }, NOT_TAKEN);
       }
     }
-    const isOwned = this.#shards.has(shard);
+    const isOwned = this.#shards.get(shard)?.phase === "held";
     for (const queued of waiting) queued.notify(isOwned);
     // The shard may have been reassigned in the meantime.
     if (!this.#assigned.has(shard) || this.#leaving.signal.aborted) this.#reconcile();

@@ -1,7 +1,7 @@
 import { evictOldest } from "../../../../kernel/collections/evict-oldest.ts";
-import type { CallRequest } from "../../messages.ts";
+import { type CallLink, type CallRequest, isOnStop } from "../../messages.ts";
 
-/** Maximum number of caller queues tracked. Once a queue is forgotten, one of its calls may overtake an earlier one. */
+/** Maximum number of caller queues, and of calling objects, tracked. Once one is forgotten, one of its calls may overtake an earlier one. */
 const MAX_QUEUES = 10_000;
 
 /**
@@ -14,21 +14,35 @@ const MAX_QUEUES = 10_000;
 export class SentBackCalls {
   /** Number of calls sent back, by the id of the caller's queue. */
   readonly #counts = new Map<number, number>();
+  /** The queue's count when the last call of a calling object was sent back, by `callerKey`. */
+  readonly #nestedCounts = new Map<string, number>();
 
   /** True if an earlier call was sent back and the caller did not yet know that when it sent this one. */
   wouldOvertake([, , , , , chain, queueId, acknowledged = 0]: CallRequest): boolean {
-    // A nested call from another object may skip ahead.
-    if (this.#counts.size === 0 || queueId === undefined || chain.length > 0) return false;
+    if (this.#counts.size === 0 || queueId === undefined) return false;
+    // An object's call may skip those of other callers, because the shard may need it to finish before it can move.
+    if (chain.length > 0) return acknowledged < (this.#nestedCounts.get(callerKey(queueId, chain)) ?? 0);
     return acknowledged < (this.#counts.get(queueId) ?? 0);
   }
 
   /** Records that a call is being sent back. @returns the count for its caller's queue, including this call */
-  record([, , , , , , queueId, acknowledged = 0]: CallRequest): number {
+  record([, , , , , chain, queueId, acknowledged = 0]: CallRequest): number {
     if (queueId === undefined) return 0;
     const count = this.#counts.get(queueId) ?? acknowledged;
     this.#counts.delete(queueId);
     this.#counts.set(queueId, count + 1);
     evictOldest(this.#counts, MAX_QUEUES);
+    if (chain.length > 0) {
+      const caller = callerKey(queueId, chain);
+      this.#nestedCounts.delete(caller);
+      this.#nestedCounts.set(caller, count + 1);
+      evictOldest(this.#nestedCounts, MAX_QUEUES);
+    }
     return count + 1;
   }
+}
+
+/** Calls that an `onStop` waits for count as another caller's, because a closing shard accepts them for longer. */
+function callerKey(queueId: number, chain: readonly CallLink[]): string {
+  return `${queueId} ${chain.at(-1)?.[2]} ${chain.some(isOnStop)}`;
 }

@@ -1,7 +1,8 @@
 import { exponentialBackoff } from "../../../../kernel/random.ts";
 import { MAX_TIMER_MS, monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { Cluster } from "../../cluster.ts";
-import type { CallLink } from "../../messages.ts";
+import { type CallLink, isOnStop } from "../../messages.ts";
+import { keyOfText } from "../../shards.ts";
 import type { StopReason } from "../../types.ts";
 import { FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable, Slot } from "../object-table.ts";
@@ -19,8 +20,11 @@ export const SERVE_MS = 30_000;
 /** Maximum number of stop rounds. An `onStop` can start other objects, whose `onStop` can do the same. */
 export const STOP_ROUNDS = 3;
 
-/** Which calls a closing shard accepts: all, those of other objects, those that an `onStop` waits for, or none. */
-type Gate = "open" | "nested" | "onStop" | "withdrawn";
+/**
+ * Which calls a closing shard accepts: all, those of other objects, those that its own objects or an `onStop` wait for, only the
+ * latter, or none.
+ */
+type Gate = "open" | "nested" | "own" | "onStop" | "withdrawn";
 
 interface Closing {
   gate: Gate;
@@ -30,6 +34,7 @@ interface Closing {
 
 export interface ShardCloserHost {
   readonly cluster: Cluster;
+  readonly type: string;
   readonly table: ObjectTable;
   readonly hasOnStop: boolean;
   /** True if the store has not answered this host yet, so that it cannot serve any object. */
@@ -72,11 +77,23 @@ export class ShardCloser {
         return true;
       case "nested":
         return chain.length > 0;
+      case "own":
+        return chain.some((link) => isOnStop(link) || this.#isOwn(shard, link));
       case "onStop":
-        return chain.some(([, , , , isStopping]) => isStopping === true);
+        return chain.some(isOnStop);
       case "withdrawn":
         return false;
     }
+  }
+
+  /** Lower shards at the same gate count too. Otherwise two shards whose objects call each other would wait for each other. */
+  #isOwn(shard: number, [type, text]: CallLink): boolean {
+    if (type !== this.#host.type) return false;
+    const key = keyOfText(text);
+    for (const [other, { gate }] of this.#closing)
+      if (gate === "own" && other <= shard && this.#host.table.slotOf({ type, key, shard: other }))
+        return true;
+    return false;
   }
 
   /** Called when another node has taken the shard, possibly while this node was already closing it. */
@@ -106,13 +123,15 @@ export class ShardCloser {
   /**
    * Resolves when the shard's remaining objects can be stopped at once, or time has run out. In each round:
    *
-   * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish.
+   * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish. If other objects keep the
+   *    shard busy for longer, gate `own`: their calls wait for the next owner.
    * 2. If some are slow, gate `open`: stop only those, serve the others, and begin again.
    * 3. Otherwise, gate `onStop`: stop all objects. Those that an `onStop` calls start again, for the next round.
    */
   async #windDown(shard: number, closing: Closing, why: StopReason): Promise<void> {
     const { cluster, hasOnStop, table } = this.#host;
     const serveUntilMs = this.#nowMs + SERVE_MS;
+    const nestedUntilMs = this.#nowMs + PAUSE_MS.first;
     let giveUpAtMs = this.#nowMs + FINISH_MS;
     let pauses = 0;
     let stopRounds = 0;
@@ -120,17 +139,22 @@ export class ShardCloser {
       closing.gate = gate;
       table.refuseQueued(shard);
     };
+    // A last host has no next owner for the calls that it would send back.
+    const narrowGate = (isCalled: boolean): void =>
+      setGate(isCalled && !this.#host.isStoppingAll ? "own" : "nested");
     /** Stops the slow objects, and serves the others until then. */
     const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
       // If the store is slow repeatedly, it is slow for all objects, and serving them would only add to the wait.
       const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
       const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
+      else if (closing.gate === "own") setGate("nested");
       let left = slow.length;
       // Close the gate before calls queued on the last slow object can restart it here.
       const onStopped = (): void => {
         left -= 1;
-        if (left === 0 && closing.gate === "open") setGate("nested");
+        if (left === 0 && (closing.gate === "open" || closing.gate === "nested"))
+          narrowGate(table.slotsOf(shard).some(({ turns }) => turns.some(({ chain }) => chain.length > 0)));
       };
       const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
       await cluster.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
@@ -148,7 +172,10 @@ export class ShardCloser {
       }
       const slots = table.slotsOf(shard);
       // Calls from other objects have arrived in the meantime.
-      if (slots.some((slot) => !slot.isQuiet)) continue;
+      if (slots.some((slot) => !slot.isQuiet)) {
+        if (closing.gate === "nested" && this.#nowMs >= nestedUntilMs) narrowGate(true);
+        continue;
+      }
       if (slots.length === 0 || !hasOnStop || !closing.isVoluntary || stopRounds === STOP_ROUNDS) return;
       stopRounds += 1;
       setGate("onStop");

@@ -40,6 +40,7 @@ function setUp(strict = false) {
       },
     },
     placement: { assignedTo: () => ({ pid: world.assigned }), otherOwnerOf: () => world.other },
+    announceTransit: () => () => undefined,
     onTaken: () => undefined,
   } as never);
   return { clock, events, handover, sent, world };

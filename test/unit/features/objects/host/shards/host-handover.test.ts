@@ -28,6 +28,7 @@ function setUp({
       ...{ drainDeadline: { isSet: isDraining }, memory: { fitsStoreless: () => true } },
     },
     ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
+    announceTransit: () => () => undefined,
     ownership: {
       moveScale: 2,
       isClosing: () => false,

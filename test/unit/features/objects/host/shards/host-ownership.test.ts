@@ -205,3 +205,11 @@ test("a node that loses a host without reconnecting does not count as cut off", 
   splits.recordHosts([]);
   expect(splits.wasCutOff()).toBe(false);
 });
+
+test("a request keeps waiting for a shard that is assigned elsewhere and back", async () => {
+  const { acquire, after, ownership } = setUp({ hold: vi.fn().mockImplementationOnce(hang) });
+  acquire(1);
+  ownership.assign(new Set(), false);
+  ownership.assign(new Set(ALL), false);
+  expect(await after(0)).toEqual(["changed", "owned true"]);
+});

@@ -22,7 +22,15 @@ function setUp(parts: object = {}) {
       stopped ??= pause(clock, stopMs).then(() => (slots.delete(slot) ? afterStop?.() : undefined));
       return stopped;
     };
-    const slot = { isSettled: true, isQuiet: true, isRunningHook: false, settled: hang, stop, ...state };
+    const slot = {
+      isSettled: true,
+      isQuiet: true,
+      isRunningHook: false,
+      turns: [],
+      settled: hang,
+      stop,
+      ...state,
+    };
     slots.add(slot);
   };
   type Slot = { stop(why: string, finishMs: number): Promise<void> };

@@ -148,7 +148,7 @@ export class ShardCloser {
       const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
       const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
-      else if (closing.gate === "own") setGate("nested");
+      if (closing.gate === "own") setGate("nested");
       let left = slow.length;
       // Close the gate before calls queued on the last slow object can restart it here.
       const onStopped = (): void => {

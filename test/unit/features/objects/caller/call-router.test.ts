@@ -37,7 +37,7 @@ function setUp(hosts: readonly object[], isUp = true) {
   const submit = (kind: number = CALL) => {
     const call = {
       shard: 1,
-      request: [kind, "k"],
+      request: [kind, "k", "add", new Uint8Array(), undefined, []],
       isDone: (): boolean => false,
       remainingMs: () => 1_000,
       onSent: () => undefined,

@@ -111,6 +111,8 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
 
   /** The node that may still return sends. */
   get returningNode(): NodeId | undefined {
+    // Held sends may go to a draining holder once more.
+    if (this.held.hasSends) return this.#route?.node;
     return this.#route?.hasCarriedSends === true && this.#route.state !== "closed"
       ? this.#route.node
       : undefined;

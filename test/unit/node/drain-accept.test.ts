@@ -172,3 +172,41 @@ test.each([0, 2])("the deadline logs one warning, with %i messages queued", asyn
     { busy: ['listener (topic "work")'], message, ...(messages > 0 && { reason: "stopped", messages }) },
   ]);
 });
+
+test("a sender's calls fail at once beside its refused sends, which survive its stop()", async () => {
+  await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    await holdWithStandby("job", a, c, (message) => handled.push(message));
+    a.send(
+      a.spawn(() => sim.sleep(8_000)),
+      "work",
+    );
+    const drained = a.drain({ acceptMs: 0 });
+    await sim.sleep(20);
+    for (const index of range(10)) b.send({ strictName: "job" }, index);
+    await expect(b.call({ strictName: "job" }, "call")).rejects.toMatchObject({
+      code: "NODE_DOWN",
+      outcome: "none",
+    });
+    await sim.sleep(500);
+    await Promise.all([b.stop(), drained]);
+    await sim.sleep(2_000);
+    expect(handled).toEqual(range(10));
+  });
+});
+
+test("a second drain() shortens the wait for held sends after acceptMs", async () => {
+  await run(async (sim, [a, b, c]) => {
+    await b.singleton("job", () => ({ stop: () => sim.sleep(25_000) })).ready();
+    c.singleton("job", () => {});
+    await sim.sleep(500);
+    void b.drain();
+    await sim.sleep(500);
+    a.send({ name: "job" }, "held");
+    void a.drain({ acceptMs: 0 });
+    await sim.sleep(1_000);
+    const beganAtMs = sim.nowMs;
+    await a.drain({ deadlineMs: 100 });
+    expect(sim.nowMs - beganAtMs).toBeLessThan(1_000);
+  });
+});

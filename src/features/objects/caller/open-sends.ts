@@ -94,9 +94,7 @@ export class OpenSends {
   /** For a drain: resolves when each message so far is answered or held by a host, however long a move takes. */
   async untilHeld(): Promise<void> {
     const isUnsure = ({ attempt, call, list }: OpenSend): boolean =>
-      list !== undefined &&
-      !this.#isAtSuspect(attempt) &&
-      (attempt?.request.settled === false ? attempt.state !== "held" : call.hasHosts);
+      list !== undefined && (attempt?.request.settled === false ? attempt.state !== "held" : call.hasHosts);
     // All are checked each time: a held message can come back, and a type can get a host again.
     const all = [...this.#open];
     for (let sends = all.filter(isUnsure); sends.length > 0; sends = all.filter(isUnsure)) {
@@ -110,7 +108,7 @@ export class OpenSends {
     const { clock } = this.#cluster;
     const endsAtMs = monotonicNow(clock) + timeoutMs;
     const mayBeAdopted = ({ attempt, call }: OpenSend): boolean =>
-      call.hasHosts && !this.#isAtSuspect(attempt);
+      call.hasHosts && (this.#cluster.drainDeadline.isSet || !this.#isAtSuspect(attempt));
     while (monotonicNow(clock) < endsAtMs && [...this.#open].some(mayBeAdopted)) {
       this.#askAbout(this.#open, true);
       await pause(clock, Math.min(POLL_MS, endsAtMs - monotonicNow(clock)));

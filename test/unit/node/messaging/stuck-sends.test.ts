@@ -45,15 +45,27 @@ test("a send that waits for a failing store does not use up a drain", () =>
     expect(await virtualMsOf(sim, a.drain())).toBeLessThan(10_000);
   }));
 
-test.each(["stop", "drain"] as const)("%s() does not wait for a suspect host to confirm a send", (end) =>
+test("stop() does not wait for a suspect host to confirm a send", () =>
   onTwoNodes(async (sim, a, b) => {
     b.host(Counter);
     await a.object(Counter, "a").add();
     sim.pause(b);
     a.send(TO, { call: "add" });
-    expect(await virtualMsOf(sim, a[end]())).toBeLessThan(4_500);
-  }),
-);
+    expect(await virtualMsOf(sim, a.stop())).toBeLessThan(4_500);
+  }));
+
+test("a drain leaves its sends with a host that stalls for a few seconds", () =>
+  onTwoNodes(async (sim, a, b) => {
+    let handled = 0;
+    b.host(
+      defineObject("counter", { state: () => 0, calls: { add: () => sim.sleep(100).then(() => handled++) } }),
+    );
+    await a.call(TO, { call: "add" });
+    sim.pause(b);
+    for (let sent = 0; sent < 10; sent += 1) a.send(TO, { call: "add" });
+    await Promise.all([a.drain(), sim.sleep(4_500).then(() => sim.resume(b))]);
+    await sim.eventually(() => handled === 11, { withinMs: 5_000 });
+  }));
 
 test("a drain does not wait for a silent bus once its peers are suspect", () =>
   onTwoNodes(async (sim, a, b) => {

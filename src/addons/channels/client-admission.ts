@@ -161,7 +161,11 @@ export class Clients implements ConnectionOwner {
     }
     const delayMs = this.budget.admissionDelayMs(accountOf(user.id, asked.address));
     if (delayMs > 0) await pause(systemClock(), Math.min(delayMs, this.#services.limits.connectMs / 2));
-    return this.#admitted(user, startedMs, { request: asked, isCurrentClient: isCurrentClient(query) });
+    return this.#admitted(user, startedMs, {
+      request: asked,
+      isCurrentClient: isCurrentClient(query),
+      retriesInDrain: query.get("vsn") === "2.1.0",
+    });
   }
 
   serve(transport: Transport, user: User, handshake: Handshake): ClientConnection {

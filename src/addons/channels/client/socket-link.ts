@@ -183,7 +183,7 @@ export class SocketLink {
     const { protocol, host, pathname, search } = this.endpoint;
     const inHeader = token === undefined || HEADER_SAFE.test(token);
     const query = new URLSearchParams(
-      pairsOf({ ...this.options.params, ...(!inHeader && { token }), vsn: "2.1.0" }),
+      pairsOf({ ...this.options.params, ...(!inHeader && { token }), vsn: "2.2.0" }),
     );
     const url = (scheme: string, path: string) =>
       `${protocol.replace(/http|ws/, scheme)}//${host}${pathname.replace(/\/$/, "")}/${path}${search}${search ? "&" : "?"}${query}`;

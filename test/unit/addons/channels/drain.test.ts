@@ -59,6 +59,53 @@ test("a busy client's pushes and calls run once, in order, across a drain", { ta
   }),
 );
 
+test.each([
+  ["2.1.0", ["join", "running"]],
+  ["2.2.0", ["join", "new", "running"]],
+])(
+  "a draining server answers a client of protocol %s with %j",
+  { tags: "slow" },
+  async (version, expected) => {
+    await simulate({
+      seeds: 1,
+      nodes: 1,
+      async workload(sim) {
+        const node = sim.pick(sim.nodes);
+        const server = createServer();
+        createChannels(node, { connect: () => ({ id: "ann" }) })
+          .channel("doc", {
+            join: () => true,
+            accepts: { edit: z.object({}) },
+            on: { edit: () => sim.sleep(4_000) },
+          })
+          .attach(server);
+        await once(server.listen(0, "127.0.0.1"), "listening");
+        const socket = new WebSocket(
+          `ws://127.0.0.1:${(server.address() as AddressInfo).port}/socket/websocket?vsn=${version}`,
+        );
+        const answered: string[] = [];
+        socket.on("message", (data) => {
+          const [, ref, , event] = JSON.parse(String(data));
+          if (event === "phx_reply") answered.push(ref);
+        });
+        const send = (ref: string, event: string) =>
+          socket.send(JSON.stringify(["join", ref, "doc", event, {}]));
+        await once(socket, "open");
+        send("join", "phx_join");
+        await sim.sleep(500);
+        send("running", "edit");
+        await sim.sleep(100);
+        const closed = Promise.all([node.drain(), once(socket, "close")]);
+        await sim.sleep(3_000);
+        send("new", "edit");
+        await closed;
+        server.close();
+        expect(answered).toEqual(expected);
+      },
+    });
+  },
+);
+
 test("a draining connection refuses queued and new pushes with the outcome none", async () => {
   const shells = new Shells("channel drain");
   const served = serveWithoutSockets(await shells.start("a"), { limits: { inboundMessages: 1 } });

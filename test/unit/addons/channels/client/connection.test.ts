@@ -20,10 +20,10 @@ test("the browser client's bundle is at most 13 kB gzipped and imports nothing",
 });
 
 test.each([
-  ["/socket", "wss://localhost/socket/websocket?team=a&vsn=2.1.0"],
-  ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.1.0"],
-  ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.1.0"],
-  ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.1.0"],
+  ["/socket", "wss://localhost/socket/websocket?team=a&vsn=2.2.0"],
+  ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.2.0"],
+  ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.2.0"],
+  ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.2.0"],
 ])("the browser client resolves %s to a WebSocket URL", async (url, endpoint) => {
   const { client, attempt } = scripted({ params: { team: "a" } }, url);
   vi.stubGlobal("location", { href: "https://localhost/app/" });
@@ -36,7 +36,7 @@ test("the browser client's URL omits null and undefined parameters, and writes n
   const { client, attempt } = scripted({ params: params as never });
   client.live("a").subscribe(ignore);
   expect(decodeURIComponent(new URL((await attempt()).url).search)).toBe(
-    "?page=0&user[tags][0]=a&user[tags][1]=b&vsn=2.1.0",
+    "?page=0&user[tags][0]=a&user[tags][1]=b&vsn=2.2.0",
   );
 });
 

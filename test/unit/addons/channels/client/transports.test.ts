@@ -173,7 +173,7 @@ test("a polling client keeps its session token out of URLs, and leaves its topic
   client.close();
   await advance(0);
   expect([...new Set(fetch.mock.calls.map(([url]) => url))]).toEqual([
-    "http://127.0.0.1/socket/longpoll?vsn=2.1.0",
+    "http://127.0.0.1/socket/longpoll?vsn=2.2.0",
   ]);
   expect(polling.sent("phx_leave")).toEqual([[null, null, "a", "phx_leave", {}]]);
 });

@@ -142,7 +142,12 @@ function sendingOf({
       if (why === "threw") {
         core.counts.messages.handlerErrors += 1;
         const cause = error instanceof CallFailedError ? error.cause : error;
-        log.warn({ ...details, cause }, SEND_FAILED_WARNING, trace);
+        // Not the error itself: its fields would escape a logger's redaction of `error`.
+        log.warn(
+          { ...details, ...(cause instanceof Error && { stack: cause.stack }) },
+          SEND_FAILED_WARNING,
+          trace,
+        );
         return;
       }
       const message = core.drainDeadline.isSet ? SEND_LOST_IN_DRAIN_WARNING : SEND_LOST_WARNING;

@@ -120,7 +120,7 @@ export class ExceptionTracker {
     this.#hasSkippedHandover ||= isHost && deadlineMs === 0;
     const beganAtMs = this.#cluster.nowMs;
     const isLastHost = isHost && isObject(this.#plan.address) && !this.#hasHost;
-    const forOnStopMs = isLastHost ? Math.min(ON_STOP_RESERVE_MS, (deadlineMs * 2) / 3) : 0;
+    const forOnStopMs = isLastHost ? Math.min(ON_STOP_RESERVE_MS, deadlineMs * 0.9) : 0;
     const hurriesAtMs = beganAtMs + deadlineMs - Math.max(DRAIN_RESERVE_MS, forOnStopMs);
     return () => {
       onLeft();

@@ -161,7 +161,7 @@ test.each<[string, (world: World) => void, number]>([
   expect(warnings[0]).toMatchObject({ object: "log", key: "audit" });
 });
 
-test("the warning about a send whose method throws has the thrown error", async () => {
+test("the warning about a send whose method throws has its stack", async () => {
   const warnings = await run({}, async ({ host, sim }) => {
     host.host(
       defineObject("card", { state: () => 0, calls: { pay: () => Promise.reject(new TypeError("no")) } }),
@@ -169,7 +169,7 @@ test("the warning about a send whose method throws has the thrown error", async 
     host.send({ object: "card", key: "a" }, { call: "pay" });
     await sim.sleep(1_000);
   });
-  expect(warnings).toMatchObject([{ cause: { name: "TypeError", stack: expect.stringContaining("pay") } }]);
+  expect(warnings).toMatchObject([{ stack: expect.stringContaining("TypeError: no") }]);
 });
 
 test("a send to a type without a host is reported", async () => {

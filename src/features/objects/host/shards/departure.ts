@@ -29,7 +29,7 @@ const LAST_ROUNDS = 8;
  */
 const SEND_ROUNDS = 3;
 /** A backlog leaves the end of a drain to `onStop` hooks: their own time and the drain's reserve, but at most this share. */
-const FOR_ON_STOP = { ms: FINISH_MS + 2_000, share: 2 / 3 } as const;
+const FOR_ON_STOP = { ms: FINISH_MS + 2_000, share: 0.9 } as const;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
 const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */

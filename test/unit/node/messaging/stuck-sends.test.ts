@@ -5,11 +5,11 @@ import { type Simulation, simulate } from "../../../../src/testing.ts";
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => void self.state++ } });
 const TO = { object: "counter", key: "a" };
 
-function onTwoNodes(
+async function onTwoNodes(
   workload: (sim: Simulation, a: ClusterNode, b: ClusterNode) => Promise<void>,
   limits = {},
 ) {
-  return simulate({
+  await simulate({
     ...{ seeds: 1, nodes: 2, options: { limits } },
     workload: (sim) => workload(sim, ...(sim.nodes as [ClusterNode, ClusterNode])),
   });

@@ -4,7 +4,7 @@ import type { Cluster } from "../../cluster.ts";
 import { type CallLink, isOnStop } from "../../messages.ts";
 import { keyOfText } from "../../shards.ts";
 import type { StopReason } from "../../types.ts";
-import { FINISH_MS } from "../activation/activation.ts";
+import { Activation, FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable, Slot } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
 
@@ -154,7 +154,7 @@ export class ShardCloser {
       const onStopped = (): void => {
         left -= 1;
         if (left === 0 && (closing.gate === "open" || closing.gate === "nested"))
-          narrowGate(table.slotsOf(shard).some(({ turns }) => turns.some(({ chain }) => chain.length > 0)));
+          narrowGate(table.slotsOf(shard).some(hasNestedCalls));
       };
       const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
       await cluster.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
@@ -204,4 +204,9 @@ export class ShardCloser {
   get #nowMs(): number {
     return monotonicNow(this.#host.cluster.clock);
   }
+}
+
+/** An object that has restarted for its calls does not count. If they went back, they would wait for one more `onStop`. */
+function hasNestedCalls(slot: Slot): boolean {
+  return slot instanceof Activation && slot.turns.some(({ chain }) => chain.length > 0);
 }

@@ -70,6 +70,8 @@ export interface SenderContext {
   readonly budget: ByteBudget;
   /** The memory of sends that have come back, which must not compete with new ones. */
   readonly returnedBudget: ByteBudget;
+  /** The nodes that have recently stopped gracefully. */
+  readonly leftNodes: ReadonlySet<NodeId>;
   /** The senders that hold messages. */
   readonly busy: Set<NameSender>;
   readonly byRoute: Map<number, NameSender>;
@@ -295,6 +297,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
         kind: "answered",
         pid,
         isUp: pid !== undefined && this.#context.core.machine.isUp(nodeOfPid(pid)),
+        hasLeft: pid !== undefined && this.#context.leftNodes.has(nodeOfPid(pid)),
       };
     } catch (error) {
       return { kind: "failed", error };

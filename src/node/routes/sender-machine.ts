@@ -62,7 +62,12 @@ export type SenderState =
 
 /** The result of `lookingUp` or `sending`. */
 export type Outcome =
-  | { readonly kind: "answered"; readonly pid: Pid | undefined; readonly isUp: boolean }
+  | {
+      readonly kind: "answered";
+      readonly pid: Pid | undefined;
+      readonly isUp: boolean;
+      readonly hasLeft?: boolean;
+    }
   | { readonly kind: "failed"; readonly error: unknown }
   | { readonly kind: "outboxFull"; readonly sent: number };
 
@@ -162,14 +167,18 @@ export class SenderMachine {
       const waitMs = Math.max(0, began.nowMs + RETRY_MS.last - facts.nowMs);
       return { kind: "lookupFailed", upTo: began.arrivals, error: outcome.error, waitMs };
     }
-    const { isUp, pid } = outcome;
+    const { hasLeft, isUp, pid } = outcome;
     history.delaysDrainUntilMs = Number.POSITIVE_INFINITY;
     // The job has moved during the lookup, so the result may be out of date.
     if (facts.job !== began.job && !(pid && facts.job?.runsOn.includes(nodeOfPid(pid))))
       return this.#findHolder(facts);
     if (pid !== undefined) {
       // A node that has left while the lease servers were unreachable stays the holder until its lease expires.
-      if (!isUp && facts.job?.hasCandidate === true && (history.hasAwaitedJob || history.hasFailedLookup))
+      if (
+        !isUp &&
+        facts.job?.hasCandidate === true &&
+        (hasLeft || history.hasAwaitedJob || history.hasFailedLookup)
+      )
         return this.#awaitJob(pid);
       // The former holder's node may have left since the servers answered, or the next one's may not be known yet.
       const waitMs = !isUp && history.hasReturnedSends ? this.#vacancyWaitMs(facts) : undefined;

@@ -148,6 +148,13 @@ export class ExceptionTracker {
     };
   }
 
+  /** Sends whose lookups fail may take only half of `outboundBytes`. */
+  onLeaseOutageEnds(): void {
+    const { unhandled, unhandledBytes } = this.#ledger;
+    if (unhandledBytes + unhandled.size * OVERHEAD_BYTES > this.#plan.limits.outboundBytes / 2)
+      this.#ledger.excuse("sizeLimit", ({ location, sender }) => location === sender.name);
+  }
+
   onCrashOrSplit(forMs: number): void {
     this.#faultyUntilMs = Math.max(this.#faultyUntilMs, this.#cluster.nowMs + forMs + RECOVERY_MS);
     this.#ledger.excuse("crashOrSplit");

@@ -69,7 +69,9 @@ async function inject(
       return world.addNode();
     case "leaseOutage":
       for (const server of leaseServers.servers) leaseServers.cut(server);
-      return pause(cluster.clock, forMs).then(() => leaseServers.heal());
+      await pause(cluster.clock, forMs);
+      exceptions.onLeaseOutageEnds();
+      return leaseServers.heal();
     case "crash":
       exceptions.onCrashOrSplit(0);
       exceptions.onHostLeaves(member)();

@@ -14,6 +14,7 @@ import { type HostReply, NOT_STARTED } from "../../messages.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isDamage } from "../../stores/damage.ts";
+import { StoreTimeoutError } from "../../stores/deadline.ts";
 import { callbackName, isForOnStop } from "../../turn.ts";
 import type { Activation } from "../activation/activation.ts";
 import type { Loader } from "../activation/loader.ts";
@@ -261,8 +262,9 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
-    // A store that keeps failing must not use up a drain.
-    const failsInDrain = cause !== slow && this.#context.drainDeadline?.isSet === true;
+    // A store that keeps failing must not use up a drain. One that is only slow may.
+    const failsInDrain =
+      cause !== slow && !(cause instanceof StoreTimeoutError) && this.#context.drainDeadline?.isSet === true;
     const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
     for (const request of this.turns.splice(0)) {
       if (mayYetStart && request.renewalMs !== undefined) request.answerByMs = nowMs + request.renewalMs;

@@ -107,6 +107,7 @@ export class ExceptionTracker {
     if (!this.#hosts.delete(member)) return () => {};
     this.#leavingHosts.add(member);
     const { address } = this.#plan;
+    this.#hasSkippedHandover ||= this.#hosts.size === 0;
     const finishesQueue = isFixed(address) || (isObject(address) && this.#leavingHosts.size === 1);
     if (!this.#hasHost)
       this.#ledger.excuse("noReceiver", ({ location }) => !finishesQueue || location !== member.name);
@@ -160,7 +161,7 @@ export class ExceptionTracker {
     this.#ledger.excuse("crashOrSplit");
   }
 
-  /** A strict name is free between two holders. So is a family's job whose node has ended without handing it over. */
+  /** A strict name is free between two holders. So is a family's job whose node has ended, or left last, without handing it over. */
   #isFree(key: string): boolean {
     const { address } = this.#plan;
     const term = this.#terms.get(key);

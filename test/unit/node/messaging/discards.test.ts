@@ -136,3 +136,20 @@ test.each(["table", "bus"] as const)(
     expect(warnings).toEqual([]);
   },
 );
+
+test("a node that ends logs the totals that its rate-limited warnings left out", async () => {
+  const lines: object[] = [];
+  await simulate({
+    ...{ seeds: 1, nodes: 1 },
+    options: {
+      logger: { debug() {}, info: (details: object) => lines.push(details), warn() {}, error() {} },
+    },
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const worker = node.spawn(() => {}, { mailbox: 1 });
+      repeat(50, () => node.send(worker, "burst"));
+      await node.drain();
+    },
+  });
+  expect(lines.filter((line) => "discarded" in line)).toMatchObject([{ discarded: { mailboxFull: 49 } }]);
+});

@@ -1,0 +1,189 @@
+import { Value } from "../../../kernel/values/value.ts";
+import { callerOf } from "../../../runtime/processes/handler-context.ts";
+import type { HandlerContext } from "../../../runtime/types.ts";
+import type { Cluster } from "../cluster.ts";
+import { continueCycleSearch } from "../deadlock-detector.ts";
+import {
+  type CallRequest,
+  CYCLE,
+  type CycleSearch,
+  FIND,
+  FULL,
+  HANDOVER,
+  HELD,
+  type HostReply,
+  type HostRequest,
+  NOT_OWNER,
+  NOT_STARTED,
+  PROBE,
+  REPORT,
+  STATES,
+  UNWATCH,
+  VALUE,
+  WAKE,
+} from "../messages.ts";
+import type { Placement } from "../placement.ts";
+import { copyKey, textOfKey } from "../shards.ts";
+import type { Key } from "../store.ts";
+import { timeoutRefusal } from "./activation/turn-backlog.ts";
+import type { HostSettings } from "./host-settings.ts";
+import { type CallResult, IncomingCall } from "./incoming-call.ts";
+import type { ObjectTable, ObjectTableHost } from "./object-table.ts";
+import { ReceivedSend, type ReceivedSends } from "./received-sends.ts";
+import type { Departure } from "./shards/departure.ts";
+import type { Handover } from "./shards/handover.ts";
+import type { Ownership } from "./shards/ownership.ts";
+import { SentBackCalls } from "./shards/sent-back-calls.ts";
+import type { StateRequests } from "./states/state-requests.ts";
+import { reportWithStore } from "./store/store-check.ts";
+import { beforeTimeoutInStoreWait } from "./store/store-wait.ts";
+
+interface RequestHost extends ObjectTableHost {
+  readonly table: ObjectTable;
+  readonly sends: ReceivedSends;
+  readonly awaitsStore: boolean;
+}
+
+/** The private parts of a host that its requests need. */
+export interface RequestParts {
+  readonly settings: HostSettings;
+  readonly process: ReturnType<Cluster["spawn"]>;
+  readonly ownership: Ownership;
+  readonly placement: Placement;
+  readonly handover: Handover;
+  readonly states: StateRequests;
+  departure(): Departure | undefined;
+  shardOf(key: Key): number;
+  isOwnedElsewhere(shard: number): boolean;
+  checkRejoins(): void;
+  wake(shard: number, keys: readonly Key[]): void;
+  send(
+    to: { type: string; key: Key; method: string; id: string | undefined },
+    args: Value,
+    shard: number,
+  ): void;
+}
+
+/** Answers the requests that reach a host's process. */
+export class HostRequests {
+  readonly #host: RequestHost;
+  readonly #parts: RequestParts;
+  readonly #ownership: Ownership;
+  readonly #refusals = new SentBackCalls();
+
+  constructor(host: RequestHost, parts: RequestParts) {
+    this.#host = host;
+    this.#parts = parts;
+    this.#ownership = parts.ownership;
+  }
+
+  handle(request: HostRequest, context: HandlerContext): CallResult {
+    if (request[0] === HANDOVER) {
+      this.#parts.handover.receive(request[1], request[2]);
+      return [VALUE, undefined];
+    }
+    if (request[0] === REPORT) return this.#report(request[1] === true);
+    if (request[0] === HELD) return this.#host.sends.oldestOf(request[1], request[2]);
+    if (request[0] === STATES) return this.#parts.states.receive(request, context);
+    const { type } = this.#host;
+    const key = copyKey(request[1]);
+    if (request[0] === PROBE) return this.#findCycle(key, request[2]);
+    const shard = this.#parts.shardOf(key);
+    if (request[0] === FIND) {
+      if (!this.#ownership.owns(shard) || this.#host.isWithdrawn(shard)) {
+        const owner = this.#parts.placement.ownerOf(shard);
+        // If the shard is assigned to this host, no node has taken it yet, so the object is not running.
+        return owner?.pid === this.#parts.process.pid ? [VALUE, undefined] : [NOT_OWNER, shard];
+      }
+      return new Promise((resolve) =>
+        this.#host.table.find({ type, key, shard }, (pid) => resolve([VALUE, pid])),
+      );
+    }
+    if (request[0] === UNWATCH) {
+      this.#host.table.unwatch({ type, key, shard }, request[2]);
+      return [VALUE, undefined];
+    }
+    this.#parts.checkRejoins();
+    if (request[2] === WAKE) {
+      this.#parts.wake(shard, [key]);
+      return [VALUE, undefined];
+    }
+    if (typeof request[13] !== "number") return this.#call(request, key, shard, context);
+    const send = new ReceivedSend(key, request[13], context);
+    return this.#host.sends.hold(send, request[6] ?? 0, this.#call(request, key, shard, context, send));
+  }
+
+  #call(
+    request: CallRequest,
+    key: Key,
+    shard: number,
+    context: HandlerContext,
+    send?: ReceivedSend,
+  ): CallResult {
+    const [, , method, args, id, chain] = request;
+    const { calls, reads = {} } = this.#host.definition;
+    const { type } = this.#host;
+    const sendBack = (): HostReply => {
+      if (send?.isAdopted === true) this.#parts.send({ type, key, method, id }, Value.fromBytes(args), shard);
+      return [NOT_OWNER, shard, this.#refusals.record(request)];
+    };
+    const isServed =
+      this.#host.accepts(shard, chain) ||
+      (!this.#ownership.isClosing(shard) &&
+        this.#parts.departure()?.servesPlainCall(callerOf(context)?.node) === true);
+    if (!isServed || this.#refusals.wouldOvertake(request)) return sendBack();
+    if (!this.#ownership.owns(shard)) {
+      // A caller without `together` may reach this host for a shard that its current owner still serves, or that none has
+      // taken yet. The reply must not be a promise, or the replies to later calls would overtake it.
+      if (this.#parts.isOwnedElsewhere(shard) || this.#ownership.isForeign(shard)) return sendBack();
+      return new Promise((resolve) => {
+        let isRefused = false;
+        const cancel = beforeTimeoutInStoreWait(this.#host, context, () => {
+          isRefused = true;
+          const slow = new Error("The object has not started yet. Its store has not answered this host.");
+          resolve(new IncomingCall(this.#host, request, context, type, sendBack).refuse([NOT_STARTED, slow]));
+        });
+        const notify = (isOwned: boolean): void => {
+          cancel?.();
+          if (!isRefused) resolve(isOwned ? this.#call(request, key, shard, context, send) : sendBack());
+        };
+        const { mailbox } = this.#host.cluster;
+        if (this.#ownership.acquire(shard, { isAwaited: context.isAwaited, followsOwner: true, notify }))
+          return;
+        cancel?.();
+        this.#host.observer.metrics.refused(undefined, "mailbox");
+        resolve([FULL, "mailbox", mailbox]);
+      });
+    }
+    // A watch must never run a call.
+    const isCall = request[9] === undefined && Object.hasOwn(calls, method);
+    if (!isCall && !Object.hasOwn(reads, method))
+      return this.#host.observer.unknownMethod(request, [...Object.keys(calls), ...Object.keys(reads)]);
+    const text = textOfKey(key);
+    const begin = chain.findIndex(([ofType, ofKey]) => ofType === type && ofKey === text);
+    const call = new IncomingCall(this.#host, request, context, type, sendBack);
+    if (send !== undefined) send.call = call;
+    if (isCall && begin !== -1) return call.refuse([CYCLE, chain.slice(begin)]);
+    if (call.caller === undefined || this.#host.cluster.runQueue.admits(call.caller))
+      this.#host.table.deliver({ type, key, shard }, call);
+    else call.refuse(timeoutRefusal(call));
+    // The caller's host may leave once it has the answer, so it must know by then that the object has yet to stop.
+    this.#parts.departure()?.publishStage();
+    return call.result(this.#parts.process.handling() === 0);
+  }
+
+  #report(checksStore: boolean): HostReply | Promise<HostReply> {
+    const { table } = this.#host;
+    const report = { active: table.active, awaited: this.#ownership.awaited, failing: table.failing() };
+    if (!checksStore) return [VALUE, report];
+    return reportWithStore(report, this.#parts.settings, this.#host.cluster.clock, this.#host.storeProbe);
+  }
+
+  /** Continues a search for call cycles from an object on this node. */
+  async #findCycle(key: Key, search: CycleSearch): Promise<HostReply> {
+    const shard = this.#parts.shardOf(key);
+    if (!this.#ownership.owns(shard)) return [NOT_OWNER, shard];
+    const slot = this.#host.table.slotOf({ type: this.#host.type, key, shard });
+    return [VALUE, slot && (await continueCycleSearch(slot, search, this.#host.probe))];
+  }
+}

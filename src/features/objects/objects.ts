@@ -4,6 +4,7 @@ import {
   InvalidArgumentError,
   LimitExceededError,
   NoLeasesError,
+  NoSuchProcessError,
   ObjectMovedError,
 } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
@@ -276,7 +277,8 @@ export class Objects {
     // Leaving hosts wait for the messages that their `onStop` may have sent.
     for (const host of this.#hosts.values()) host.onSend(answer);
     answer.catch((error: unknown) => {
-      const reason = error instanceof ObjectMovedError ? "receiverEnded" : discardReasonOf(error);
+      const hasEnded = error instanceof ObjectMovedError || error instanceof NoSuchProcessError;
+      const reason = hasEnded ? "receiverEnded" : discardReasonOf(error);
       const why = reason === "timeout" && !hasRoom ? "limit" : reason;
       cluster.onSendFailed(to, error instanceof CallFailedError ? "threw" : why, error, spanOf(answer));
     });

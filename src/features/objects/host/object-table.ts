@@ -122,6 +122,10 @@ export class ObjectTable {
     if (found instanceof Activation) request.perform(found);
     else if (found === undefined && request instanceof StateChange) this.#change(id, text, request);
     else if (found === undefined) this.#begin(id, text, request);
+    // A new state may repair the object, so it does not wait behind messages that need a start.
+    else if (found.backoff !== undefined && request instanceof StateChange) this.#redeliver(found, [request]);
+    else if (found.backoff !== undefined && request.isSend !== true)
+      this.#refuseStart(request, [NOT_STARTED, found.failure]);
     else {
       const { mailbox } = this.#host.cluster;
       const isAwaited = (pending: PendingRequest): boolean => pending.isAwaited();
@@ -137,6 +141,7 @@ export class ObjectTable {
     const perform = (activation: Activation): void => reply(activation.isEnding ? undefined : activation.pid);
     if (found === undefined) reply(undefined);
     else if (found instanceof Activation) perform(found);
+    else if (found.backoff !== undefined) reply(undefined);
     else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => reply(undefined) });
   }
 
@@ -220,7 +225,7 @@ export class ObjectTable {
   async #stopStart(slot: StartingObject, why: StopReason, finishMs: number, onStopped?: () => void) {
     const { id } = slot;
     // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
-    if (slot.activation === undefined)
+    if (slot.activation === undefined && slot.backoff === undefined)
       await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.completion);
     if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
     onStopped?.();
@@ -233,6 +238,7 @@ export class ObjectTable {
   refuseQueued(shard: number): void {
     for (const slot of this.slotsOf(shard)) {
       const queue: (Turn | PendingRequest)[] = slot.turns;
+      if (slot instanceof StartingObject) slot.backoff?.abort();
       if (queue.length === 0) continue;
       for (const turn of queue.splice(0)) {
         if (turn.caller === undefined || this.#host.accepts(shard, turn.chain)) queue.push(turn);
@@ -278,6 +284,7 @@ export class ObjectTable {
     this.#sweeper.restart();
     for (const slot of this.#slots)
       if (slot instanceof Activation || slot.isRunningHook) void this.stop(slot, "moved", FINISH_MS);
+      else slot.backoff?.abort();
   }
 
   get #slots(): readonly Slot[] {
@@ -327,14 +334,28 @@ export class ObjectTable {
     // Freeze the key, because user callbacks receive it.
     Object.freeze(id.key);
     const backoff = this.#failures.activeBackoff(text);
-    if (backoff !== undefined || (this.#size >= maxObjects && !cluster.memory.viewed.evictOne(id.type))) {
-      cluster.counts.refusedStarts += 1;
-      request.refuse(backoff === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, backoff.cause]);
-      return;
+    if (backoff !== undefined && !(backoff.keepsSends && request.isSend === true))
+      this.#refuseStart(request, [NOT_STARTED, backoff.cause]);
+    else if (this.#size >= maxObjects && !cluster.memory.viewed.evictOne(id.type))
+      this.#refuseStart(request, [FULL, "maxObjects", maxObjects]);
+    else {
+      const slot = this.#addSlot(id, text);
+      slot.add(request);
+      if (backoff === undefined) slot.completion = this.#start(id, text, slot);
+      else slot.completion = slot.waitOut(backoff).then(() => this.#redeliver(slot));
     }
-    const starting = this.#addSlot(id, text);
-    starting.add(request);
-    starting.completion = this.#start(id, text, starting);
+  }
+
+  #refuseStart(request: PendingRequest, refusal: HostReply): void {
+    this.#host.cluster.counts.refusedStarts += 1;
+    request.refuse(refusal);
+  }
+
+  #redeliver(slot: StartingObject, ahead: readonly PendingRequest[] = []): void {
+    if (!this.#remove(slot.id, slot)) return;
+    for (const request of [...ahead, ...slot.turns.splice(0)])
+      if (request.isAwaited()) this.deliver(slot.id, request);
+      else request.refuse(timeoutRefusal(request));
   }
 
   #addSlot(id: ObjectId, text: string): StartingObject {
@@ -434,8 +455,10 @@ export class ObjectTable {
       this.#mergeHanded(activation, text, included);
       this.#handed.delete(id.shard, text);
     }
-    for (const request of starting.turns.splice(0)) {
-      if (activation === undefined) request.refuse(refusal ?? [NOT_OWNER, id.shard]);
+    for (const [index, request] of starting.turns.splice(0).entries()) {
+      // The first request reports the failure. The senders behind it cannot try again, so their messages wait for the next start.
+      if (refusal?.[0] === NOT_STARTED && index > 0 && request.isSend === true) this.deliver(id, request);
+      else if (activation === undefined) request.refuse(refusal ?? [NOT_OWNER, id.shard]);
       else if (this.#admission?.refuses(id, request, activation, true) !== true) request.perform(activation);
     }
   }

@@ -7,6 +7,11 @@ import { isDamage } from "../../stores/damage.ts";
 
 /** Backoff after a failed start. Calls are refused meanwhile, so that the failing code does not run for every call. */
 const BACKOFF_MS = { first: 100, last: 30_000 } as const;
+/**
+ * One-way messages wait for the next start until this many in a row have failed, after 51 s of backoff. Otherwise the messages to an
+ * object that never starts would use up the limits that all objects share.
+ */
+const MAX_STARTS_FOR_SENDS = 10;
 /** Maximum number of objects whose failed starts are counted. */
 const MAX_FAILURES = 10_000;
 /** Maximum number of error objects kept. An error may reference a whole state, so older failures keep only a truncated message. */
@@ -23,6 +28,13 @@ interface Failure {
   readonly byStore: boolean;
 }
 
+/** The pause after a failed start. */
+export interface Backoff {
+  readonly cause: unknown;
+  readonly remainingMs: number;
+  readonly keepsSends: boolean;
+}
+
 /** Tracks the objects of one type whose last start on this node failed, by key string. */
 export class FailedStarts {
   readonly #clock: Clock;
@@ -33,11 +45,15 @@ export class FailedStarts {
     this.#clock = clock;
   }
 
-  /** Returns the last error if the object is still in backoff, or undefined if it may start. */
-  activeBackoff(text: string): { readonly cause: unknown } | undefined {
+  /** Returns undefined if the object may start. */
+  activeBackoff(text: string): Backoff | undefined {
     const failure = this.#failures.get(text);
     if (failure === undefined || failure.untilMs <= this.#nowMs) return undefined;
-    return { cause: this.#causes.has(text) ? this.#causes.get(text) : new Error(failure.reason) };
+    return {
+      cause: this.#causes.has(text) ? this.#causes.get(text) : new Error(failure.reason),
+      remainingMs: Math.max(1, Math.ceil(failure.untilMs - this.#nowMs)),
+      keepsSends: failure.backoff < MAX_STARTS_FOR_SENDS,
+    };
   }
 
   /** @param backoff false to skip the backoff, because the store failed and the object can start as soon as it recovers */

@@ -1,4 +1,4 @@
-import { type Cancel, type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
+import { type Cancel, type Clock, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
 import { type BlockedCall, stillRunningMessage } from "../../../../runtime/callbacks/callbacks.ts";
 import type { Span } from "../../../../runtime/telemetry/tracer.ts";
 import type { RoundTrips } from "../../../../runtime/waiting/round-trips.ts";
@@ -10,7 +10,7 @@ import {
 } from "../../deadlock-detector.ts";
 import type { ObjectMemory } from "../../eviction/object-memory.ts";
 import type { ObjectStart } from "../../eviction/waiting-starts.ts";
-import { type HostReply, NOT_STARTED } from "../../messages.ts";
+import { type HostReply, MOVED, NOT_STARTED } from "../../messages.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isDamage } from "../../stores/damage.ts";
@@ -19,6 +19,7 @@ import { callbackName, isForOnStop } from "../../turn.ts";
 import type { Activation } from "../activation/activation.ts";
 import type { Loader } from "../activation/loader.ts";
 import { OBJECT_BYTES } from "../activation/memory-account.ts";
+import type { Backoff } from "./failed-starts.ts";
 
 /**
  * A reply is sent this long before the caller's timeout, or this fraction of the remaining time if less, so that it arrives in
@@ -59,6 +60,8 @@ export interface PendingRequest extends QueuedCall {
   readonly caller?: BlockedCall | undefined;
   /** The latest time to reply before the caller times out, on the monotonic clock. */
   answerByMs?: number | undefined;
+  /** True for a one-way message. Those from nodes of 0.5.0 look like calls. */
+  readonly isSend?: boolean;
   /**
    * Set for a one-way message without a timeout. It competes for memory like a call with this timeout, but outlasts a slow store
    * or hook.
@@ -93,12 +96,14 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
   completion: Promise<void> = Promise.resolve();
   /** True once the start is over, or the table has dropped it. */
   hasEnded = false;
-  /** The store's last error while loading the object. */
+  /** The store's last error while loading the object. In a backoff, the error of the last start. */
   failure: unknown;
   /** Set while the start waits for memory: the reply for callers that cannot wait any longer. */
   noRoom: HostReply | undefined;
   /** Set while `onStart` runs. */
   activation: Activation | undefined;
+  /** Set if the slot only holds one-way messages until the object may start again. Aborting it ends that wait. */
+  backoff: AbortController | undefined;
   /** When the latest request arrived, on the monotonic clock. */
   #requestedAtMs = 0;
   /** The memory that the object needs, if an earlier attempt has shown that. Otherwise 0. */
@@ -225,6 +230,12 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     this.#hook = { name, sinceMs: this.#nowMs() };
   }
 
+  waitOut({ cause, remainingMs }: Backoff): Promise<void> {
+    this.failure = cause;
+    this.backoff = new AbortController();
+    return pause(this.#context.clock, remainingMs, this.backoff.signal);
+  }
+
   add(request: PendingRequest): void {
     this.#requestedAtMs = this.#nowMs();
     if (request.renewalMs !== undefined) request.answerByMs = this.#requestedAtMs + request.renewalMs;
@@ -249,6 +260,7 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
   /** Frees the timers and the reservation once the start is over. The table then handles the waiting requests. */
   end(): void {
     this.hasEnded = true;
+    this.backoff?.abort();
     this.#cancel?.();
     this.#deadlocks?.stop();
     this.reserve(0);
@@ -262,15 +274,20 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
-    // A store that keeps failing must not use up a drain. One that is only slow may.
+    // A store or hook that keeps failing must not use up a drain. One that is only slow may.
     const failsInDrain =
       cause !== slow && !(cause instanceof StoreTimeoutError) && this.#context.drainDeadline?.isSet === true;
     const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
+    // No code of the object has failed, so the sender must count a discard and not a handler error.
+    const discardsSends = failsInDrain && this.backoff === undefined && !isDamage(cause);
     for (const request of this.turns.splice(0)) {
       if (mayYetStart && request.renewalMs !== undefined) request.answerByMs = nowMs + request.renewalMs;
-      if (request.answerByMs !== undefined && request.answerByMs <= nowMs)
-        request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
-      else this.#enqueue(request);
+      if (request.answerByMs === undefined || request.answerByMs > nowMs) this.#enqueue(request);
+      else if (this.noRoom !== undefined) request.refuse(this.noRoom);
+      else
+        request.refuse(
+          discardsSends && request.isSend === true ? [MOVED, "none", true] : [NOT_STARTED, cause],
+        );
     }
     // A hook that outlasts a caller may never return, and must not keep memory from others while new callers keep coming. If it
     // does return, `mustRepeat` looks for room. A repeated hook has returned before, so it keeps its memory while it is awaited.

@@ -74,7 +74,7 @@ test("after a failed start, calls fail and sends wait", async () => {
   });
 });
 
-test("all sends fail after ten failed starts", async () => {
+test("all sends fail after ten failed starts", { tags: "slow" }, async () => {
   const warnings = await run("onStart", ALWAYS, async ({ fault, send, sender, sim }) => {
     send();
     await sim.sleep(60_000);
@@ -125,4 +125,16 @@ test("sends that are queued on a host that stops count as receiverEnded", async 
     expect(sender.stats().discarded).toMatchObject({ receiverEnded: 30, noReceiver: 0 });
   });
   expect(warnings[0]).toMatchObject({ reason: "receiverEnded" });
+});
+
+test.each(["state", "code"])("new %s ends the wait for another start", { tags: "slow" }, async (repair) => {
+  await run("onStart", 7, async ({ handled, host, Log, send, sender, sim, store }) => {
+    send();
+    await sim.sleep(7_000);
+    if (repair === "state")
+      void sender.states("log").import('{"key":"audit","state":1}\n', { overwrite: true });
+    else host.host(defineObject("log", { ...Log.definition }), { store, replace: true });
+    await sim.sleep(1_000);
+    expect(handled).toEqual(ENTRIES.slice(7));
+  });
 });

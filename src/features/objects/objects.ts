@@ -241,7 +241,7 @@ export class Objects {
   call(
     settings: CallSettings,
     args: Value,
-    shard = this.#shardOfAddress(settings),
+    shard = shardOf(settings.type, settings.key),
     chain: readonly CallLink[] = [],
     reserved?: Place,
   ): Promise<unknown> {
@@ -390,16 +390,6 @@ export class Objects {
     gauges.releases({ openObjectSends: this.sends.size });
   }
 
-  /** A node that hosts the type knows `together`, so its messages to an address share a queue with those through a handle. */
-  #shardOfAddress({ key, type }: CallSettings): number {
-    try {
-      return shardOfObject(type, this.#hosts.get(type)?.definition ?? {}, key);
-    } catch {
-      // The host reports the error of `together`, as it does to any other caller.
-      return shardOf(type, key);
-    }
-  }
-
   #clientOf(store: ObjectStore): StoreClient {
     const { clock, memory, random, storeLimits } = this.#cluster;
     const client =
@@ -413,6 +403,7 @@ export class Objects {
     const known = this.#routes.get(type);
     if (known !== undefined) return known;
     const routes = new CallRouter(this.#cluster, type, {
+      hostedDefinition: () => this.#hosts.get(type)?.definition,
       onUnused: () => {
         routes.close(() => undefined);
         this.#routes.delete(type);

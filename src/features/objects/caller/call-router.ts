@@ -7,7 +7,9 @@ import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
 import { CALL, type CallRequest, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
 import { Placement } from "../placement.ts";
 import { hasRoom } from "../queue-capacity.ts";
+import { shardOfObject, textOfKey } from "../shards.ts";
 import type { Key } from "../store.ts";
+import type { AnyDefinition } from "../types.ts";
 
 /** Retry interval after a host replies that it does not own a shard. It covers the loss of the update that names the new owner. */
 const RETRY_MS = 100;
@@ -21,10 +23,12 @@ export interface RoutedCall {
   /** The context of the caller's span. */
   readonly span?: string | undefined;
   readonly isForOnStop?: boolean;
-  /** Sequence number, set by `CallRouter`. Calls from one node to one shard start in this order. */
+  /** Sequence number, set by `CallRouter`. Calls in one queue start in this order. */
   order?: number;
   /** The host may correct this, because the caller may not know the type's `together` function. */
   shard: number;
+  /** The definition that `shard` was computed from. Addresses and `objectNamed` have none. */
+  readonly definition?: AnyDefinition | undefined;
   /** How often a host has corrected `shard`. More than once means that the hosts disagree on `together`. */
   corrections?: number;
   readonly request: HostRequest;
@@ -49,7 +53,14 @@ export interface RoutedCall {
   fail(error: unknown): void;
 }
 
+/** A shard's number, or the text of a key for the queue of one object. */
+type QueueName = number | string;
+
 interface ShardQueue {
+  readonly name: QueueName;
+  /** The shard whose owner gets the calls. It changes only in an object's queue, where it begins as a guess. */
+  shard: number;
+  isGuess: boolean;
   /** Calls that are waiting to be sent or resent. */
   waiting: RoutedCall[];
   /** Number of calls in flight to `owner`. No other owner is used until they complete, which keeps calls in order. */
@@ -69,6 +80,8 @@ interface ShardQueue {
 }
 
 interface RouterListener {
+  /** Returns the type's definition if this node hosts it. */
+  hostedDefinition?(): AnyDefinition | undefined;
   /** Called when no node hosts the type and no call is waiting, so that made-up type names do not leak memory. */
   onUnused(): void;
   /** Called when a call timed out because no node hosts the type. */
@@ -77,12 +90,20 @@ interface RouterListener {
   onSaved(key: Key, turn: bigint): void;
 }
 
-/** Routes calls for one object type to the nodes that own the objects. */
+/**
+ * Routes calls for one object type to the nodes that own the objects. All unanswered calls to one object share a queue, which keeps
+ * their order. That is its shard's queue, or one of its own if this node could not compute the shard for the first of them.
+ */
 export class CallRouter {
   readonly #cluster: Cluster;
   readonly #type: string;
   readonly #group: string;
-  readonly #queues = new HashTable<number, ShardQueue>();
+  readonly #queues = new HashTable<QueueName, ShardQueue>();
+  /** How many queues belong to one object. Each has a call, so `limits.pendingBytes` bounds them. */
+  #objectQueues = 0;
+  /** The latest definition that this node has called or hosted. */
+  #definition: AnyDefinition | undefined;
+  #mayHaveTogether = true;
   readonly #unwatch: () => void;
   readonly #placement: Placement;
   #calls = 0;
@@ -98,7 +119,7 @@ export class CallRouter {
     this.#type = type;
     this.#group = groupOf(type);
     this.#placement = new Placement(type);
-    this.#placement.update(cluster.hosts(this.#group));
+    this.#onHostsChanged();
     this.#unwatch = cluster.watch(this.#group, () => this.#onHostsChanged());
   }
 
@@ -139,7 +160,8 @@ export class CallRouter {
     this.#calls += 1;
     call.order = this.#calls;
     const { mailbox } = this.#cluster;
-    const waiting = this.#queues.get(call.shard)?.waiting ?? [];
+    const name = this.#chooseQueue(call);
+    const waiting = this.#queues.get(name)?.waiting ?? [];
     const canQueue = hasRoom(
       waiting,
       mailbox,
@@ -152,8 +174,32 @@ export class CallRouter {
       );
       return;
     }
-    this.#add(call);
-    this.#send(call.shard);
+    this.#add(call, name);
+    this.#send(name);
+  }
+
+  #chooseQueue(call: RoutedCall): QueueName {
+    const { definition } = call;
+    const key = call.request[1] as Key;
+    this.#definition = definition ?? this.#listener.hostedDefinition?.() ?? this.#definition;
+    if (definition === undefined && this.#definition?.together !== undefined) {
+      try {
+        call.shard = shardOfObject(this.#type, this.#definition, key);
+      } catch {
+        // The host reports the error of `together`, as it does to any other caller.
+      }
+    }
+    if (this.#definition === undefined && this.#mayHaveTogether) return textOfKey(key);
+    const queue = this.#objectQueues === 0 ? undefined : this.#queues.get(textOfKey(key));
+    if (queue === undefined) return call.shard;
+    if (queue.isGuess) queue.shard = call.shard;
+    queue.isGuess = false;
+    return queue.name;
+  }
+
+  #delete(name: QueueName): void {
+    if (typeof name === "string" && this.#queues.get(name) !== undefined) this.#objectQueues -= 1;
+    this.#queues.delete(name);
   }
 
   /** Fails all waiting calls and stops sending. */
@@ -161,17 +207,17 @@ export class CallRouter {
     this.#unwatch();
     this.#cancelRetry?.();
     this.#cancelSweep?.();
-    for (const [shard, { waiting }] of this.#queues.entries()) {
-      this.#queues.delete(shard);
+    for (const [name, { waiting }] of this.#queues.entries()) {
+      this.#delete(name);
       for (const call of waiting) call.fail(fail());
     }
   }
 
   #sweep(): void {
     this.#cancelSweep = undefined;
-    for (const [shard, queue] of this.#queues.entries()) {
+    for (const [name, queue] of this.#queues.entries()) {
       queue.waiting = queue.waiting.filter((call) => !call.isDone());
-      if (queue.inFlight === 0 && queue.waiting.length === 0) this.#queues.delete(shard);
+      if (queue.inFlight === 0 && queue.waiting.length === 0) this.#delete(name);
     }
     if (this.#queues.size > 0) this.#sweepLater();
     else if (!this.hasHosts) this.#listener.onUnused();
@@ -181,13 +227,18 @@ export class CallRouter {
     this.#cancelSweep ??= this.#cluster.clock.after(SWEEP_MS, () => this.#sweep(), ALWAYS_IDLE);
   }
 
-  #add(call: RoutedCall): void {
+  #add(call: RoutedCall, name: QueueName): void {
     this.#sweepLater();
-    const queue = this.#queues.get(call.shard);
+    const queue = this.#queues.get(name);
     if (queue !== undefined) queue.waiting.push(call);
     else {
       const waiting = [call];
-      this.#queues.set(call.shard, {
+      const isGuess = typeof name === "string";
+      if (isGuess) this.#objectQueues += 1;
+      this.#queues.set(name, {
+        name,
+        shard: call.shard,
+        isGuess,
         waiting,
         inFlight: 0,
         owner: undefined,
@@ -203,17 +254,21 @@ export class CallRouter {
   }
 
   #onHostsChanged(): void {
-    this.#placement.update(this.#cluster.hosts(this.#group));
-    for (const [shard, queue] of this.#queues.entries()) {
+    const hosts = this.#cluster.hosts(this.#group);
+    this.#placement.update(hosts);
+    // The answer outlasts the last host, because calls may still wait in the queues that it chose.
+    if (hosts.length > 0)
+      this.#mayHaveTogether = hosts.some((host) => hostMetaOf(host)?.hasTogether !== false);
+    for (const [name, queue] of this.#queues.entries()) {
       queue.refusedBy = undefined;
-      if (queue.waiting.length > 0) this.#send(shard);
+      if (queue.waiting.length > 0) this.#send(name);
     }
   }
 
-  #send(shard: number): void {
-    const queue = this.#queues.get(shard);
+  #send(name: QueueName): void {
+    const queue = this.#queues.get(name);
     if (queue === undefined || queue.awaitsLastReply) return;
-    const owner = this.#placement.ownerOf(shard);
+    const owner = this.#placement.ownerOf(queue.shard);
     const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;
     if (owner !== undefined && isReady && owner.pid !== queue.refusedBy && this.#cluster.isUp(owner.node)) {
       if (queue.inFlight === 0) this.#resetQueue(queue);
@@ -223,14 +278,15 @@ export class CallRouter {
       if (calls.length > 1) calls.sort((one, other) => (one.order ?? 0) - (other.order ?? 0));
       for (const call of calls) if (!call.isDone()) this.#sendCall(call, queue, owner);
     }
-    if (queue.inFlight === 0 && queue.waiting.every((call) => call.isDone())) this.#queues.delete(shard);
+    if (queue.inFlight === 0 && queue.waiting.every((call) => call.isDone())) this.#delete(name);
   }
 
   #sendCall(call: RoutedCall, queue: ShardQueue, host: HostView): void {
     const owner = host.pid;
     queue.inFlight += 1;
     call.onSent(owner);
-    const { request: question, shard } = call;
+    call.shard = queue.shard;
+    const question = call.request;
     const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
     const request: unknown[] =
       question[0] === CALL
@@ -253,7 +309,7 @@ export class CallRouter {
           queue.reported = Math.max(queue.reported, reported);
         if (kind === NOT_OWNER) this.#onSentBack(call, queue, owner, actual as number);
         else call.onReply(answer as HostReply, owner);
-        if (queue.inFlight === 0) this.#send(shard);
+        if (queue.inFlight === 0) this.#send(queue.name);
       },
       (error: unknown) => {
         this.#onSettled(queue, reply);
@@ -264,7 +320,7 @@ export class CallRouter {
           queue.waiting.push(call);
           this.#scheduleRetry();
         }
-        if (queue.inFlight === 0) this.#send(shard);
+        if (queue.inFlight === 0) this.#send(queue.name);
       },
     );
   }
@@ -302,12 +358,18 @@ export class CallRouter {
     call.onSentBack();
     if (shard !== call.shard) {
       call.shard = shard;
-      this.#add(call);
+      const name = typeof queue.name === "string" ? queue.name : shard;
+      if (name === queue.name) {
+        queue.shard = shard;
+        queue.isGuess = false;
+      }
+      this.#add(call, name);
       call.corrections = (call.corrections ?? 0) + 1;
-      if (call.corrections === 1) this.#send(shard);
+      if (call.corrections === 1) this.#send(name);
       else {
         // Retry the call slowly until its timeout: during a deploy, the hosts with the old definition are about to leave.
         this.#cluster.logger.warn({ object: this.#type }, TOGETHER_DIFFERS);
+        if (name === queue.name) queue.refusedBy = this.ownerOf(shard);
         this.#scheduleRetry();
       }
       return;

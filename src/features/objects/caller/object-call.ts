@@ -37,7 +37,7 @@ import {
   VALUE,
 } from "../messages.ts";
 import type { Key } from "../store.ts";
-import type { AnyObjectType } from "../types.ts";
+import type { AnyDefinition, AnyObjectType } from "../types.ts";
 import type { CallRouter, RoutedCall } from "./call-router.ts";
 import type { CallSpan } from "./call-spans.ts";
 import type { OpenSend, OpenSends } from "./open-sends.ts";
@@ -156,6 +156,11 @@ export class ObjectCall implements RoutedCall {
       this.#routes = routes;
       if (!this.#isDone) routes.submit(this);
     });
+  }
+
+  get definition(): AnyDefinition | undefined {
+    const { definition } = this.#settings;
+    return definition !== undefined && "state" in definition ? (definition as AnyDefinition) : undefined;
   }
 
   get hasHosts(): boolean {

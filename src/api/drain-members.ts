@@ -13,6 +13,7 @@ export function drainMembers(services: Services, objects: Objects): readonly Dra
     },
     {
       name: "objects",
+      needsSingletons: () => objects.runsCall || objects.hasSendBacklog,
       untilLastNames: () => objects.waitForFinalStops(),
       untilSettled: async () => objects.sends.untilHeld(),
     },

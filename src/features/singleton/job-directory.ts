@@ -20,12 +20,17 @@ import {
   MAX_NAME_CHARS,
 } from "./singleton-group.ts";
 
+const DRAINED_WARNING =
+  "Messages to a singleton were dropped, because it has already stopped in a drain and has no successor.";
+
 const UNPLACED: JobView = { stopping: [], runsOn: [], hasStarted: false, hasCandidate: true };
 
 /** Reads the groups of singletons for this node's candidates and senders. Its watches do not count toward `limits.watches`. */
 export class SingletonDirectory implements JobDirectory {
   /** How many jobs are stopping on this node. */
   stopping = 0;
+  /** The names of the candidates that this node's drain withdraws. */
+  readonly drained = new Set<string>();
   /** For each family on this node, whether it lists a name. Such a name soon gets a candidate, if it has none. */
   readonly families = new Set<(name: string, isStrict: boolean) => boolean>();
   readonly #reader: GroupReader;
@@ -62,6 +67,11 @@ export class SingletonDirectory implements JobDirectory {
       this.#views.set(list, views);
     }
     return (isStrict ? views.strict : views.plain) ?? this.#viewOfListed(name, isStrict);
+  }
+
+  drainWarning({ name, scope }: ScopedName): ReturnType<JobDirectory["drainWarning"]> {
+    if (scope !== DEFAULT_SCOPE || !this.drained.has(name)) return undefined;
+    return { details: { singleton: name }, message: DRAINED_WARNING };
   }
 
   #viewOfListed(name: string, isStrict: boolean): JobView | undefined {

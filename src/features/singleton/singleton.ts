@@ -29,8 +29,8 @@ const RANK_DELAY_MS = 50;
 const HANDLER_GRACE_MS = 10_000;
 /** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
 const START_GRACE_MS = 30_000;
-/** In a drain, how often a holder checks for running methods, and how long it waits for them if it has a successor. */
-const METHOD_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
+/** In a drain, how often a holder checks for work that may need it, and how long it waits for that if it has a successor. */
+const WORK_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
@@ -53,7 +53,7 @@ export interface CandidateContext {
   readonly log: LogLimiter;
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
-  runsServiceMethod(): boolean;
+  isNeededInDrain(): boolean;
   /** Resolves for a few callers at a time, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
   nextTurn(): Promise<void>;
   untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void>;
@@ -151,10 +151,11 @@ export class Candidate<T> implements Singleton {
     return this.#leavesInTurn;
   }
 
-  /** Leaves once this node's service methods no longer need the job. A successor may turn out to be draining too. */
+  /** Leaves once this node's accepted work no longer needs the job. A successor may turn out to be draining too. */
   async #drain(): Promise<void> {
     const { clock, drainDeadline } = this.#core;
-    const movesAtMs = monotonicNow(clock) + METHOD_WAIT.withSuccessorMs;
+    if (drainDeadline.isSet) this.#context.directory.drained.add(this.#name);
+    const movesAtMs = monotonicNow(clock) + WORK_WAIT.withSuccessorMs;
     const mayStay = (): boolean =>
       drainDeadline.isSet &&
       this.runsHere &&
@@ -162,10 +163,10 @@ export class Candidate<T> implements Singleton {
       !drainDeadline.hasPassed("calls");
     while (
       mayStay() &&
-      this.#context.runsServiceMethod() &&
+      this.#context.isNeededInDrain() &&
       (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
     )
-      await pause(clock, METHOD_WAIT.pollMs, this.#leaving.signal);
+      await pause(clock, WORK_WAIT.pollMs, this.#leaving.signal);
     if (this.runsHere) await this.#context.nextTurn();
     await this.leave();
   }

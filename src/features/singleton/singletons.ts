@@ -32,13 +32,13 @@ export class Singletons {
   #turns = 0;
   #lastTurn = Promise.resolve();
 
-  constructor(node: ClusterNode, parts: NodeParts, runsServiceMethod: () => boolean) {
+  constructor(node: ClusterNode, parts: NodeParts, isNeededInDrain: () => boolean) {
     const { core, deadlines, messaging } = parts;
     this.#parts = parts;
     const directory = new SingletonDirectory(parts);
     messaging.senders.useJobs(directory);
     this.#context = {
-      ...{ node, core, deadlines, directory, runsServiceMethod },
+      ...{ node, core, deadlines, directory, isNeededInDrain },
       receiver: messaging.receiver,
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {

@@ -61,6 +61,8 @@ const NO_CALLER: Caller = { from: undefined, chain: undefined, span: undefined, 
 export class Messaging {
   readonly senders: NameSenders;
   readonly receiver: RouteReceiver;
+  /** Set by `stop()`, which waits less long for held sends than a drain. */
+  isStopCalled = false;
   readonly #core: NodeCore;
   readonly #callees = new PidParser();
   /** Caches the stream of the last remote send, because the next send often goes to the same process. */
@@ -93,12 +95,14 @@ export class Messaging {
   }
 
   #send(to: Address, message: unknown, options: SendOptions | undefined, span: string | undefined): void {
-    const { discard, message: limit, self } = this.#core;
+    const { discard, machine, message: limit, self } = this.#core;
     const target = this.#resolve(to, "to");
     const from = checkFrom(self, options?.from);
     const value = Value.encode(message, limit, "message");
     if (typeof target === "object") this.senders.of(target).send({ value, from, span });
-    else if (target === undefined || !this.#deliver(target, value, from, span)) discard("noReceiver");
+    else if (target === undefined)
+      this.senders.discardUnrouted(checkName(machine, to as NameAddress, "name", "to"));
+    else if (!this.#deliver(target, value, from, span)) discard("noReceiver");
     else if (isUrgent(options)) this.#core.scheduler.flushEarly();
   }
 
@@ -194,9 +198,8 @@ export class Messaging {
    * Lets the messages to names move on, when the node stops gracefully. Never rejects.
    *
    * @param released resolves when lookups no longer find this node
-   * @param isDrained false if `stop()` ends the node
    */
-  async finish(released: Promise<void> | undefined, isDrained: boolean): Promise<void> {
+  async finish(released: Promise<void> | undefined): Promise<void> {
     const { clock, drainDeadline, limits, machine, processes, roundTrips, self } = this.#core;
     const hasRefused = this.receiver.hasRefusedForDrain;
     const graceEndsAtMs = hasRefused ? monotonicNow(clock) + roundTrips.waitMs(RESEND_GRACE) : 0;
@@ -209,7 +212,7 @@ export class Messaging {
       await this.receiver.awaitLateMessages(peers, graceEndsAtMs);
     }
     // A drain that refuses messages has not waited for these sends yet.
-    while (isDrained && !processes.acceptsRemote && this.senders.holdsSends && leftMs() > 0)
+    while (!this.isStopCalled && !processes.acceptsRemote && this.senders.holdsSends && leftMs() > 0)
       await pause(RETRY_MS.first);
     await this.senders.finish(Math.min(limits.callMs, leftMs()));
   }

@@ -194,7 +194,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
     const nowMs = this.#nowMs();
     try {
       const held = new HeldSend(message, nowMs, this.#context.returnedBudget);
-      this.#machine.sendReturned(nowMs, message.wasQueued);
+      this.#machine.sendReturned(nowMs, message.wasQueued, message.isDraining);
       this.#hold(held, isOwn);
     } catch (error) {
       discardOverLimit(this.#context.core, error);
@@ -486,7 +486,9 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
       discard(reason, 1, { details: { singleton: name }, message: DROPPED_WARNING });
     else {
       const message = reason === "noReceiver" && held.wasQueued ? NO_SUCCESSOR_WARNING : undefined;
-      discard(reason, 1, { details: isStrict ? { strictName: name } : { singleton: name }, message });
+      const ofDrain = reason === "noReceiver" ? this.#context.jobs?.drainWarning(this.name) : undefined;
+      const details = isStrict ? { strictName: name } : { singleton: name };
+      discard(reason, 1, ofDrain ?? { details, message });
     }
   }
 

@@ -77,6 +77,8 @@ class HoldHistory {
   hasReturnedSends = false;
   /** True if a returned send had been in a mailbox. */
   hasQueuedSends = false;
+  /** True if the `acceptMs` of the holder's drain has refused a send. */
+  wasRefusedByDrain = false;
   hasFailedLookup = false;
   /** The last process that the held messages went to or waited for. */
   awaited: Pid | undefined;
@@ -128,7 +130,8 @@ export class SenderMachine {
     this.#history.awaited = by;
   }
 
-  sendReturned(nowMs: number, wasQueued: boolean): void {
+  sendReturned(nowMs: number, wasQueued: boolean, isRefusedByDrain = false): void {
+    this.#history.wasRefusedByDrain ||= isRefusedByDrain;
     this.#history.hasQueuedSends ||= wasQueued;
     this.#history.hasReturnedSends = true;
     this.#history.progressAtMs = nowMs;
@@ -237,10 +240,14 @@ export class SenderMachine {
   }
 
   /** Returns undefined once the vacancy is over. */
-  #vacancyWaitMs({ nowMs }: Facts): number | undefined {
+  #vacancyWaitMs({ isDraining, nowMs }: Facts): number | undefined {
     this.#vacantSinceMs ??= nowMs;
     const waitedMs = nowMs - this.#vacantSinceMs;
-    return waitedMs < this.#limits.vacancyMs(this.#history.hasQueuedSends) ? retryMs(waitedMs) : undefined;
+    const { hasQueuedSends, wasRefusedByDrain } = this.#history;
+    // If this node drains too, the whole cluster may be shutting down, and no successor would come.
+    const limitMs =
+      wasRefusedByDrain && !isDraining ? this.#limits.holdMs : this.#limits.vacancyMs(hasQueuedSends);
+    return waitedMs < limitMs ? retryMs(waitedMs) : undefined;
   }
 }
 

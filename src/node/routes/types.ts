@@ -2,6 +2,7 @@ import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import type { Caller } from "../../runtime/calls/caller.ts";
 import type { CallObserver, PendingCall } from "../../runtime/calls/pending-calls.ts";
+import type { Discard } from "../../runtime/telemetry/discards.ts";
 import type { WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { ScopedName } from "../strict/key.ts";
 import type { HolderRoute } from "./route.ts";
@@ -21,6 +22,8 @@ export interface OutgoingSend {
 export interface ReturnedSend extends OutgoingSend {
   /** True if it was in the mailbox of a process that the program has not ended. Its loss then causes a warning. */
   readonly wasQueued: boolean;
+  /** True if the holder's node refuses sends after the `acceptMs` of its drain. */
+  readonly isDraining: boolean;
 }
 
 export interface OutgoingCall {
@@ -58,6 +61,8 @@ export interface JobDirectory {
   readonly isStoppingHere: boolean;
   /** Undefined if the name is not a singleton's. */
   viewOf(name: ScopedName, isStrict: boolean): JobView | undefined;
+  /** Returns the warning for a send that finds no holder, if this node's drain has withdrawn a candidate for the name. */
+  drainWarning(name: ScopedName): Parameters<Discard>[2];
   /** Returns a function that ends the watch. */
   watch(name: string, onChange: () => void): () => void;
 }

@@ -195,18 +195,126 @@ test("a sender's calls fail at once beside its refused sends, which survive its 
   });
 });
 
-test("a second drain() shortens the wait for held sends after acceptMs", async () => {
-  await run(async (sim, [a, b, c]) => {
-    await b.singleton("job", () => ({ stop: () => sim.sleep(25_000) })).ready();
-    c.singleton("job", () => {});
-    await sim.sleep(500);
-    void b.drain();
-    await sim.sleep(500);
-    a.send({ name: "job" }, "held");
-    void a.drain({ acceptMs: 0 });
+test.each(["drain", "stop"])(
+  "a later %s() shortens the wait for held sends after acceptMs",
+  async (method) => {
+    await run(async (sim, [a, b, c]) => {
+      await b.singleton("job", () => ({ stop: () => sim.sleep(25_000) })).ready();
+      c.singleton("job", () => {});
+      await sim.sleep(500);
+      void b.drain();
+      await sim.sleep(500);
+      a.send({ name: "job" }, "held");
+      void a.drain({ acceptMs: 0 });
+      await sim.sleep(1_000);
+      const beganAtMs = sim.nowMs;
+      await (method === "stop" ? a.stop() : a.drain({ deadlineMs: 100 }));
+      expect(sim.nowMs - beganAtMs).toBeLessThan(method === "stop" ? 6_000 : 1_000);
+    });
+  },
+);
+
+test.each([
+  ["a late successor", 10, 5_000],
+  ["a mailbox that outlasts the wait for a holder", 8_000, 0],
+])("refused sends to a strict name survive %s", { tags: "slow" }, async (_, handlerMs, vacantMs) => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    const handle = (message: unknown) => handled.push(message);
+    await a.strictNames.register(
+      "job",
+      a.spawn((message) => sim.sleep(handlerMs).then(() => handle(message))),
+    );
+    for (const index of range(10)) b.send({ strictName: "job" }, index);
+    await sim.eventually(() => a.stats().messages.delivered >= 10);
+    const drained = a.drain({ acceptMs: 0, deadlineMs: 120_000 });
+    await sim.sleep(10);
+    for (const index of range(10)) b.send({ strictName: "job" }, 10 + index);
+    await drained;
+    await sim.sleep(vacantMs);
+    await c.strictNames.register("job", c.spawn(handle));
     await sim.sleep(1_000);
-    const beganAtMs = sim.nowMs;
-    await a.drain({ deadlineMs: 100 });
-    expect(sim.nowMs - beganAtMs).toBeLessThan(1_000);
+    expect(handled).toEqual(range(20));
   });
+  expect(warnings).toEqual([]);
+});
+
+test("refused sends without a successor do not use up their sender's drain", async () => {
+  const warnings = await run(async (sim, [a, b]) => {
+    const holder = a.spawn(() => sim.sleep(200));
+    await a.strictNames.register("job", holder);
+    a.send(holder, "work");
+    await sendDuring(sim, a.drain({ acceptMs: 0 }), (index) => b.send({ strictName: "job" }, index));
+    await b.drain();
+  });
+  expect(warnings).toMatchObject([{ reason: "noReceiver", strictName: "job" }]);
+});
+
+test.each([
+  ["listener", false, 0],
+  ["notice", true, 0],
+  ["object", false, 0],
+  ["listener", false, undefined],
+  ["listener", true, undefined],
+])(
+  "a late send to the last singleton is handled or reported: %s, strict %s, acceptMs %s",
+  async (kind, strict, acceptMs) => {
+    const events: unknown[] = [];
+    const warnings = await run(async (sim, [a]) => {
+      const job = {
+        handle: (message: unknown) => events.push(message),
+        stop: () => void events.push("stop"),
+      };
+      await a.singleton("job", () => job, { strict }).ready();
+      const work = async () => {
+        await sim.sleep(2_000);
+        a.send(strict ? { strictName: "job" } : { name: "job" }, "late");
+      };
+      if (kind === "notice") a.spawn(undefined, { onNotice: work });
+      else if (kind === "object") {
+        const Worker = defineObject("worker", { state: () => 0, calls: { work } });
+        a.host(Worker);
+        void a.object(Worker, "key").work();
+      } else {
+        const pubsub = createPubSub(a);
+        pubsub.subscribe("work", work);
+        pubsub.broadcast("work", 0);
+      }
+      await sim.sleep(1_000);
+      await a.drain({ acceptMs });
+    });
+    expect(events).toEqual(acceptMs === undefined ? ["stop"] : ["late", "stop"]);
+    expect(warnings).toMatchObject(acceptMs === undefined ? [{ singleton: "job", messages: 1 }] : []);
+  },
+);
+
+test.each([3_000, 30_000])(
+  "a handler that awaits a singleton's stop leaves it time in a drain of %i ms",
+  async (deadlineMs) => {
+    const warnings = await run(async (sim, [a]) => {
+      let hasStopped = false;
+      const stop = () => sim.sleep(deadlineMs / 3).then(() => (hasStopped = true));
+      await a.singleton("job", () => stop).ready();
+      const awaitStop = async () => {
+        while (!hasStopped) await sim.sleep(100);
+      };
+      a.send(a.spawn(awaitStop), 0);
+      await a.drain({ acceptMs: 0, deadlineMs });
+      expect(hasStopped).toBe(true);
+    });
+    expect(warnings).toEqual([]);
+  },
+);
+
+test("a listener that has unsubscribed can await the drain", async () => {
+  const warnings = await run(async (_sim, [a]) => {
+    const pubsub = createPubSub(a);
+    const subscription = pubsub.subscribe("shutdown", async () => {
+      subscription.unsubscribe();
+      await a.drain();
+    });
+    pubsub.broadcast("shutdown", 0);
+    await a.closed;
+  });
+  expect(warnings).toEqual([]);
 });

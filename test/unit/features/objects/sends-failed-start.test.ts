@@ -74,25 +74,27 @@ test("after a failed start, calls fail and sends wait", async () => {
   });
 });
 
-test("all sends fail after ten failed starts", { tags: "slow" }, async () => {
-  const warnings = await run("onStart", ALWAYS, async ({ fault, send, sender, sim }) => {
+test("all sends fail after four failed starts, and calls work soon after", async () => {
+  const warnings = await run("onStart", ALWAYS, async ({ call, fault, send, sender, sim }) => {
     send();
-    await sim.sleep(60_000);
-    expect(fault.attempts).toBe(10);
+    await sim.sleep(7_000);
+    expect(fault.attempts).toBe(4);
+    fault.times = 0;
+    await call();
     expect(sender.stats().messages).toMatchObject({ handlerErrors: 30, undelivered: 0 });
   });
   expect(warnings.length).toBeLessThan(12);
 });
 
 test("sends that wait for another start move with their object", async () => {
-  await run("onStart", 7, async ({ handled, host, Log, send, sim, spare, store }) => {
+  await run("onStart", 3, async ({ fault, handled, host, Log, send, sim, spare, store }) => {
     send();
-    await sim.sleep(7_000);
+    await sim.eventually(() => fault.attempts === 3);
     spare.host(Log, { store });
     await spare.settled();
     await Promise.race([host.drain(), sim.sleep(1_000)]);
     await sim.sleep(1_000);
-    expect(handled).toEqual(ENTRIES.slice(7));
+    expect(handled).toEqual(ENTRIES.slice(3));
   });
 });
 
@@ -128,13 +130,13 @@ test("sends that are queued on a host that stops count as receiverEnded", async 
 });
 
 test.each(["state", "code"])("new %s ends the wait for another start", { tags: "slow" }, async (repair) => {
-  await run("onStart", 7, async ({ handled, host, Log, send, sender, sim, store }) => {
+  await run("onStart", 3, async ({ fault, handled, host, Log, send, sender, sim, store }) => {
     send();
-    await sim.sleep(7_000);
+    await sim.eventually(() => fault.attempts === 3);
     if (repair === "state")
       void sender.states("log").import('{"key":"audit","state":1}\n', { overwrite: true });
     else host.host(defineObject("log", { ...Log.definition }), { store, replace: true });
-    await sim.sleep(1_000);
-    expect(handled).toEqual(ENTRIES.slice(7));
+    await sim.sleep(250);
+    expect(handled).toEqual(ENTRIES.slice(3));
   });
 });

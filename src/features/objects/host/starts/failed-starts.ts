@@ -8,10 +8,10 @@ import { isDamage } from "../../stores/damage.ts";
 /** Backoff after a failed start. Calls are refused meanwhile, so that the failing code does not run for every call. */
 const BACKOFF_MS = { first: 100, last: 30_000 } as const;
 /**
- * One-way messages wait for the next start until this many in a row have failed, after 51 s of backoff. Otherwise the messages to an
- * object that never starts would use up the limits that all objects share.
+ * One-way messages wait for the next start until this many in a row have failed, after 0.7 s of backoff. More retries would lengthen
+ * the backoff that refuses calls, keep a place in `maxObjects`, and hold up the last host when it closes.
  */
-const MAX_STARTS_FOR_SENDS = 10;
+const MAX_STARTS_FOR_SENDS = 4;
 /** Maximum number of objects whose failed starts are counted. */
 const MAX_FAILURES = 10_000;
 /** Maximum number of error objects kept. An error may reference a whole state, so older failures keep only a truncated message. */

@@ -19,7 +19,6 @@ interface SweptTable {
 
 interface SweeperHost extends ActivationHost<Activation> {
   readonly type: string;
-  isClosing(shard: number): boolean;
 }
 
 /** Stops the objects of one type that have not been used for `idleMs`. */

@@ -30,6 +30,8 @@ export interface ActivationHost<Activation> {
   readonly probe: CycleProbe;
   /** True if this node owns the object's shard right now. */
   owns(activation: Activation): boolean;
+  /** True if the node is giving up the shard. */
+  isClosing(shard: number): boolean;
   /** @throws ObjectMovedError if the callee cannot answer before the caller has stopped */
   checkReachable(caller: ObjectId, callee: Pick<ObjectId, "key" | "type">): void;
   /** Stops the activation. The host reroutes the calls that are still queued. */

@@ -469,7 +469,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
 
   onAlarm(): void {
     const { onAlarm } = this.state.definition;
-    if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
+    if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm, this.#host));
   }
 
   #turnFinished(): Promise<void> {

@@ -79,8 +79,7 @@ export class ObjectAlarm {
       fail: (error) => {
         warn(this.atMs === undefined ? FAILED : `${FAILED} It runs again later.`, error);
         // Retry for ever, with exponential backoff.
-        this.stop();
-        this.#schedule(exponentialBackoff(RETRY_MS, this.#failures));
+        this.postpone(exponentialBackoff(RETRY_MS, this.#failures));
         this.#failures += 1;
       },
     });
@@ -96,6 +95,12 @@ export class ObjectAlarm {
     this.#firingMs = undefined;
     this.atMs = atMs;
     if (atMs !== undefined) this.#schedule(Math.max(0, atMs - this.#owner.clock.now().wallMs));
+  }
+
+  /** Delays the timer, but keeps the due time. */
+  postpone(delayMs: number = RETRY_MS.first): void {
+    this.stop();
+    this.#schedule(delayMs);
   }
 
   stop(): void {

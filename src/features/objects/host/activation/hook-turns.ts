@@ -1,8 +1,10 @@
 import { hookTurn, type Turn } from "../../turn.ts";
 import type { AnyDefinition } from "../../types.ts";
+import type { ActivationHost } from "./activation-host.ts";
 import type { ObjectAlarm } from "./alarm.ts";
 
 interface HookOwner {
+  readonly id: { readonly shard: number };
   readonly alarm: ObjectAlarm;
   readonly state: { readonly validationError: unknown };
   readonly turn: Turn | undefined;
@@ -20,12 +22,18 @@ export function deferredStartTurn(owner: HookOwner, { onStart }: AnyDefinition):
   return hookTurn("onStart", { run: (self) => onStart?.(self), fail });
 }
 
-export function alarmTurn(owner: HookOwner, onAlarm: Turn["run"]): Turn {
+export function alarmTurn(owner: HookOwner, onAlarm: Turn["run"], host: ActivationHost<never>): Turn {
   const run: Turn["run"] = (self) => {
     if (owner.state.validationError !== undefined) throw owner.state.validationError;
     return onAlarm(self);
   };
-  // A stopping activation can skip the alarm, because the next activation sets its own timer.
-  const isAwaited = (): boolean => !owner.isEnding;
+  const isAwaited = (): boolean => {
+    // A stopping activation can skip the alarm, because the next activation sets its own timer.
+    if (owner.isEnding) return false;
+    // A closing shard waits for a quiet moment. Keep a timer, because a last host may serve again.
+    const isClosing = host.isClosing(owner.id.shard);
+    if (isClosing) owner.alarm.postpone();
+    return !isClosing;
+  };
   return owner.alarm.turn(run, isAwaited, (message, error) => owner.warn(message, error));
 }

@@ -129,6 +129,7 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     spawn: vi.fn(() => process),
     probe: vi.fn(async () => undefined),
     owns: (): boolean => true,
+    isClosing: (): boolean => false,
     deactivate: vi.fn(),
   };
   const loaded = await loadState(definition, ID.key, record, (_, hook) => hook());

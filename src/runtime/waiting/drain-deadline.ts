@@ -25,6 +25,8 @@ type DrainStage = keyof typeof STAGES;
 
 /** Shortens a node's internal waits during a drain, so that states are handed over before `deadlineMs` has passed. */
 export class DrainDeadline {
+  /** True while a singleton without a successor must go on running. */
+  keepsSingletons = false;
   /** True if the node is draining. */
   isSet = false;
   /** The earliest deadline of any `drain()` call, on the monotonic clock. */

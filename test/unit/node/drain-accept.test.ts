@@ -318,3 +318,16 @@ test("a listener that has unsubscribed can await the drain", async () => {
   });
   expect(warnings).toEqual([]);
 });
+
+test("a kept singleton's slow stop can still call the last object host", async () => {
+  await run(async (sim, [a]) => {
+    let saves = 0;
+    const Log = defineObject("log", { state: () => 0, calls: { save: () => ++saves } });
+    a.host(Log);
+    const stop = () => sim.sleep(6_000).then(() => a.object(Log, "key").save());
+    await a.singleton("job", () => stop).ready();
+    a.spawn(undefined, { onNotice: () => sim.sleep(6_000) });
+    await a.drain({ acceptMs: 0 });
+    expect(saves).toBe(1);
+  });
+});

@@ -59,7 +59,7 @@ export class Departure {
   readonly #host: DepartureHost;
   readonly #membership: HostMembership;
   readonly #pid: Pid;
-  /** The start of all time limits. A backlog of one-way messages moves it forward. */
+  /** The start of all time limits. A backlog of one-way messages moves it forward, and so do singletons that the drain keeps. */
   #beganAtMs: number;
   /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
   readonly #sends = new Set<Promise<unknown>>();
@@ -218,6 +218,7 @@ export class Departure {
       // Without a drain, no deadline would end the wait behind a hung call, or for a sender that outpaces the objects.
       const mayDelayClose = rounds <= 1 && nowMs < Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
       if (cluster.hasSendBacklog() && (isDraining || mayDelayClose)) this.#beganAtMs = nowMs;
+      if (cluster.drainDeadline.keepsSingletons) this.#beganAtMs = nowMs;
       if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || hasCallers()))
         mayGetMore ||= cluster.hasOpenSends();
       else if (rounds < SEND_ROUNDS && sends.mark()) rounds += 1;

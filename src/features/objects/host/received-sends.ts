@@ -96,6 +96,17 @@ export class ReceivedSends {
     );
   }
 
+  /** Reports the adopted messages when the host's process has ended. Some would never get a reply, and no sender waits for one. */
+  abandon(): void {
+    for (const send of this.#queues.values().flatMap((queue) => [...queue])) {
+      if (!send.isAdopted) continue;
+      // A later refusal must neither report it again nor pass it on.
+      send.isAdopted = false;
+      const to = { type: this.#type, key: send.key };
+      this.#cluster.onSendFailed(to, "receiverEnded", "The host has stopped, and the sender is gone.");
+    }
+  }
+
   #release(send: ReceivedSend, queueId: number): void {
     if (send.list?.size === 1) this.#queues.delete(queueId);
     send.list?.remove(send);
@@ -109,8 +120,11 @@ export class ReceivedSends {
     // A sender that has cancelled its message has reported it too.
     if (isAdopted ? kind === NOT_OWNER : cluster.isUp(sender) || !context.isAwaited()) return;
     const to = { type: this.#type, key };
+    // A stopping node closes its requests early. Queues then refuse them as if they had timed out.
+    const isCutShort = !context.isAwaited() && context.remainingMs?.() !== 0;
     if (kind === NOT_STARTED || kind === PARTLY_SAVED) cluster.onSendFailed(to, "threw", detail);
-    else if (kind === FULL) cluster.onSendFailed(to, "limit", `The limit ${detail} is reached.`);
+    else if (kind === FULL && !isCutShort)
+      cluster.onSendFailed(to, "limit", `The limit ${detail} is reached.`);
     else if (kind === NO_METHOD) cluster.onSendFailed(to, "noReceiver", "The object has no such method.");
     else cluster.onSendFailed(to, "receiverEnded", "The object has stopped, and the sender is gone.");
   }

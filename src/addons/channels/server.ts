@@ -5,6 +5,7 @@ import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { simulation } from "../../kernel/simulation.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/telemetry/gauges.ts";
 import { pause, waitAtMost } from "../../kernel/time/clock.ts";
+import { whenResolved } from "../../kernel/when-resolved.ts";
 import { addClientSource, RoomTraffic } from "../web/room-traffic.ts";
 import { PushSender } from "./broadcast/push-sender.ts";
 import { Topics } from "./broadcast/topics.ts";
@@ -81,7 +82,7 @@ export class ChannelServer {
       errors: counts.errors - traffic.objectErrors,
       ...traffic.report(topicSizes),
     }));
-    void node.closed.then(() => this.close());
+    this.#detach.push(whenResolved(node.closed, () => this.close()));
   }
 
   attach(server: Server): void {

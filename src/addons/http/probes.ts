@@ -1,5 +1,6 @@
 import type { ClusterNode } from "../../index.ts";
 import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
+import { whenResolved } from "../../kernel/when-resolved.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";
 import { ProbeServer } from "./probe-server.ts";
@@ -39,8 +40,10 @@ export async function startProbes(node: ClusterNode, options: ProbeOptions = {})
     if (name.startsWith("rollcall_http_")) metrics.removeSingleMetric(name);
   const server = new ProbeServer({ host, port }, readiness, metrics, logger);
   let closing: Promise<void> | undefined;
+  let unwatchNode: (() => void) | undefined;
   const close = (): Promise<void> => {
     if (closing === undefined) {
+      unwatchNode?.();
       tableFeeds.stop();
       readiness.end();
       closing = server.close();
@@ -54,7 +57,7 @@ export async function startProbes(node: ClusterNode, options: ProbeOptions = {})
     throw error;
   }
   // An open port would keep the program running, and let a node that has stopped pass its liveness probe.
-  void node.closed.then(close);
+  unwatchNode = whenResolved(node.closed, close);
   const leave = (): void => readiness.leave();
   return { url: server.url, port: server.port, leave, close, [Symbol.asyncDispose]: close };
 }

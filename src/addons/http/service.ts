@@ -135,7 +135,7 @@ export async function createParts(
     relay.process,
     waitForServices,
   );
-  void Promise.race([relay.draining, node.closed]).then(() => readiness.leave());
+  void Promise.race([relay.draining, relay.process.exited]).then(() => readiness.leave());
   const sessions = new Sessions({
     gauge: hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined,
     node,

@@ -35,6 +35,8 @@ export interface CandidateStatus {
   readonly host?: Pid;
   /** True once a family has withdrawn this candidate. */
   readonly leaves?: boolean;
+  /** True if this member only keeps the state of a key that waits for room. Version 0.5.0 does not set it. */
+  readonly keeps?: boolean;
 }
 
 /** Tells candidates from other members of their group, which any process or HTTP session may have joined. */

@@ -6,6 +6,7 @@ import { checkText } from "../../kernel/validation/text.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
 import { FamilyHost } from "./family/family-host.ts";
+import { JobSlots } from "./family/job-slots.ts";
 import { familySettingsOf } from "./family/options.ts";
 import type { KeyedRole, SingletonFamily, SingletonsOptions } from "./family/types.ts";
 import { SingletonDirectory } from "./job-directory.ts";
@@ -28,6 +29,7 @@ export class Singletons {
   /** The candidates that have not begun to leave, by name, each with its `start`. */
   readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
   readonly #families = new Map<SingletonFamily, { readonly family: string; readonly start: object }>();
+  readonly #jobSlots = new JobSlots();
   readonly #parts: NodeParts;
   #turns = 0;
   #lastTurn = Promise.resolve();
@@ -91,8 +93,13 @@ export class Singletons {
     const { family, replace, strict } = settings;
     checkFunction(start, "start", "a function that starts the job of one key");
     if (strict) this.#parts.messaging.senders.requireLeases();
-    const host: SingletonFamily = new FamilyHost(this.#context, this.#parts, settings, start, () =>
-      this.#families.delete(host),
+    const host: SingletonFamily = new FamilyHost(
+      this.#context,
+      this.#parts,
+      settings,
+      start,
+      this.#jobSlots,
+      () => this.#families.delete(host),
     );
     for (const [old, each] of this.#families)
       if (replace && each.family === family && this.#families.delete(old)) void old.leave();

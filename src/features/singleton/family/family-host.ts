@@ -17,6 +17,8 @@ import { Candidate, type CandidateContext } from "../singleton.ts";
 import { joinOrExit, publishStatus } from "../singleton-group.ts";
 import type { Started } from "../types.ts";
 import { FAMILY_PREFIX, type HostRequest, type HostStatus, hostsOf } from "./family-group.ts";
+import type { JobSlots } from "./job-slots.ts";
+import { KeptStates } from "./kept-states.ts";
 import type { FamilySettings } from "./options.ts";
 import { FamilyPlanner } from "./planner.ts";
 import { type RefreshAnswer, refreshFamily } from "./refresh.ts";
@@ -29,6 +31,12 @@ const ANNOUNCE = { minMs: 500, roundTrips: 4 } as const;
 /** How often a host checks its lease servers, and whether it has missed a list. */
 const CHECK_MS = 1_000;
 const LEAVE_POLL_MS = 20;
+/** A `stop` that takes this share of the time left to leave may need all the rest, and so may those that have not begun. */
+const SLOW_STOP_SHARE = 1 / 25;
+
+const FULL_WARNING = "This node was given a job of a family of singletons, but has reached maxJobsPerNode.";
+const LOST_WARNING =
+  "This node leaves with the states of jobs that wait for room. No other node has taken them.";
 
 /** One node's part in a family of singletons. It is a candidate for the keys that the planner gives it, and may be the planner. */
 export class FamilyHost<T> implements SingletonFamily {
@@ -48,6 +56,8 @@ export class FamilyHost<T> implements SingletonFamily {
   readonly #candidates = new Map<string, Candidate<T>>();
   /** Candidates that are leaving, with their keys. A key may get a new candidate meanwhile, if its move is called off. */
   readonly #leavers = new Map<Candidate<T>, string>();
+  readonly #slots: JobSlots;
+  readonly #kept: KeptStates;
   readonly #nextReview: Deadline;
   readonly #nextCheck: Deadline;
   #status: HostStatus;
@@ -63,6 +73,7 @@ export class FamilyHost<T> implements SingletonFamily {
     { leases, nodes }: NodeParts,
     settings: FamilySettings,
     start: (role: KeyedRole<T>) => Started<T>,
+    slots: JobSlots,
     onEnd: () => void,
   ) {
     const { core, deadlines, directory, node } = context;
@@ -71,9 +82,12 @@ export class FamilyHost<T> implements SingletonFamily {
     this.#leases = strict ? leases : undefined;
     this.#settings = settings;
     this.#start = start;
-    this.#keys = new SharedKeys(context, family, settings.keys, () =>
-      this.#publish({ list: this.#keys.version }),
-    );
+    this.#slots = slots;
+    this.#kept = new KeptStates(context, settings);
+    this.#keys = new SharedKeys(context, family, settings.keys, () => {
+      this.#kept.retain(this.#keys.keys);
+      this.#publish({ list: this.#keys.version, isFull: this.#isFull() });
+    });
     const hosts = hostsOf(node, family);
     const other = hosts.find(({ meta }) => meta.strict !== strict);
     if (other !== undefined)
@@ -84,6 +98,8 @@ export class FamilyHost<T> implements SingletonFamily {
       list: 0,
       leaves: false,
       lacksQuorum: false,
+      isFull: false,
+      ...(Number.isFinite(settings.maxJobsPerNode) && { maxJobs: settings.maxJobsPerNode }),
     };
     this.#process = spawnProcess(core, {
       handler: (request) => this.#handle(request as HostRequest),
@@ -104,7 +120,8 @@ export class FamilyHost<T> implements SingletonFamily {
       isStrict === strict &&
       !this.#status.leaves &&
       name.startsWith(prefix) &&
-      this.#keys.keys.has(name.slice(prefix.length));
+      this.#keys.keys.has(name.slice(prefix.length)) &&
+      !this.#areAllFull();
     directory.families.add(lists);
     this.#process.onEnd(() => {
       directory.families.delete(lists);
@@ -113,6 +130,7 @@ export class FamilyHost<T> implements SingletonFamily {
       this.#nextReview.cancel();
       this.#nextCheck.cancel();
       this.#planner?.close();
+      this.#kept.retain(new Set());
       onEnd();
     });
     void this.#announce().then(() => {
@@ -134,7 +152,12 @@ export class FamilyHost<T> implements SingletonFamily {
     if (this.#stayingHosts().length === 0) throw new NoSuchProcessError(this.#process.pid);
     return refreshFamily(
       this.#context,
-      { family, keys: this.#keys, plannerPid: () => this.#plannerPid() },
+      {
+        family,
+        keys: this.#keys,
+        plannerPid: () => this.#plannerPid(),
+        lacksRoom: (key) => this.#areAllFull() && !this.#isPlaced(key),
+      },
       wait,
     );
   }
@@ -148,23 +171,57 @@ export class FamilyHost<T> implements SingletonFamily {
     return this.leave();
   }
 
-  /** The planner releases each job once it has another candidate. Jobs that it has not released at half time stop regardless. */
+  /**
+   * The planner releases a few jobs at a time, each once it has another candidate. The rest stop regardless at half time, or as soon as
+   * one `stop` is slow. That is decided here, because only this node knows its deadline.
+   */
   async #leave(): Promise<void> {
     const { clock, drainDeadline, limits, self } = this.#context.core;
     const beganAtMs = monotonicNow(clock);
+    const leftMs = (): number =>
+      (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) - monotonicNow(clock);
+    const slowestStopMs = this.#timeStops();
     const hasTime = (): boolean =>
-      2 * (monotonicNow(clock) - beganAtMs) <
-      (drainDeadline.isSet ? drainDeadline.endsAtMs - beganAtMs : limits.drainMs);
+      monotonicNow(clock) - beganAtMs < leftMs() && slowestStopMs() < leftMs() * SLOW_STOP_SHARE;
+    const hasOthers = (): boolean => this.#process.alive && this.#stayingHosts().length > 0;
     // A node that has only just joined must be known when this node's jobs are placed.
     const isReplaced =
       this.#process.alive && this.#stayingHosts().filter(({ node }) => node === self).length > 1;
     if (!isReplaced) await this.#announce();
     this.#publish({ leaves: true });
-    while (this.#process.alive && this.#candidates.size > 0 && hasTime() && this.#stayingHosts().length > 0)
+    while (this.#candidates.size > 0 && hasTime() && hasOthers()) {
+      if (this.#areAllFull())
+        for (const key of this.#candidates.keys()) if (!this.#isPlaced(key)) this.#withdraw(key);
       await pause(clock, LEAVE_POLL_MS, this.#process.signal);
+    }
     for (const key of this.#candidates.keys()) this.#withdraw(key);
     await Promise.all(Array.from(this.#leavers.keys(), (candidate) => candidate.leaveInTurn()));
+    while (this.#kept.size > 0 && leftMs() > 0 && !drainDeadline.hasPassed("saves") && hasOthers())
+      await pause(clock, LEAVE_POLL_MS, this.#process.signal);
+    if (this.#kept.size > 0)
+      this.#context.log.warn({ singletons: this.#settings.family, states: this.#kept.size }, LOST_WARNING);
     this.#process.exit();
+  }
+
+  /** Returns a function to poll, which returns the longest time that it has seen a withdrawn job stopping. */
+  #timeStops(): () => number {
+    const seenAtMs = new WeakMap<Candidate<T>, number>();
+    let slowestMs = 0;
+    return () => {
+      const nowMs = monotonicNow(this.#context.core.clock);
+      for (const [candidate, key] of this.#leavers) {
+        if (
+          !candidate.runsHere ||
+          candidate.takesCalls ||
+          this.#membersOf(key).some(({ meta }) => meta.hands)
+        )
+          continue;
+        const sinceMs = seenAtMs.get(candidate) ?? nowMs;
+        seenAtMs.set(candidate, sinceMs);
+        slowestMs = Math.max(slowestMs, nowMs - sinceMs);
+      }
+      return slowestMs;
+    };
   }
 
   #review(): void {
@@ -203,19 +260,26 @@ export class FamilyHost<T> implements SingletonFamily {
   }
 
   async #obey(orders: Extract<HostRequest, { kind: "orders" }>["orders"]): Promise<void> {
-    const { directory } = this.#context;
+    const keeping: Promise<void>[] = [];
     for (const { failures, key, kind } of orders) {
-      const staying = () =>
-        directory.candidatesOf(`${this.#settings.family}:${key}`).filter(({ meta }) => !meta.leaves);
+      const staying = () => this.#membersOf(key).filter(({ meta }) => !meta.leaves);
       if (kind === "add" && !this.#candidates.has(key) && this.#left === undefined) this.#add(key, failures);
       if (kind === "remove" || (kind === "release" && staying().length > 1)) this.#withdraw(key);
+      if (kind === "keep" && this.#left === undefined) keeping.push(this.#kept.keep(key, this.#process.pid));
     }
+    if (this.#isFull() !== this.#status.isFull) this.#publish({ isFull: this.#isFull() });
+    if (keeping.length > 0) await Promise.all(keeping);
     // Senders must know of the new candidate before the old one stops, or they would not hold their messages.
-    if (orders.some(({ kind }) => kind === "add")) await this.#announce();
+    if (orders.some(({ kind }) => kind === "add" || kind === "keep")) await this.#announce();
   }
 
   #add(key: string, failures: number): void {
-    const { family, strict } = this.#settings;
+    const { family, maxJobsPerNode, strict } = this.#settings;
+    // There may be two planners, or one of version 0.5.0, which knows no limits.
+    if (this.#candidates.size >= maxJobsPerNode || !this.#slots.hasRoom(family, key, maxJobsPerNode)) {
+      this.#context.log.warn({ singletons: family, key, maxJobsPerNode }, FULL_WARNING);
+      return;
+    }
     try {
       const candidate = new Candidate<T>(
         this.#context,
@@ -230,6 +294,7 @@ export class FamilyHost<T> implements SingletonFamily {
           this.#stayingHosts().length > 0,
       );
       this.#candidates.set(key, candidate);
+      this.#slots.count(family, key, 1);
     } catch (error) {
       this.#context.log.warn(
         { singletons: family, error },
@@ -243,7 +308,10 @@ export class FamilyHost<T> implements SingletonFamily {
     if (candidate === undefined) return;
     this.#candidates.delete(key);
     this.#leavers.set(candidate, key);
-    void candidate.leaveInTurn().then(() => this.#leavers.delete(candidate));
+    void candidate.leaveInTurn().then(() => {
+      this.#leavers.delete(candidate);
+      this.#slots.count(this.#settings.family, key, -1);
+    });
   }
 
   async #readKeys(): Promise<RefreshAnswer> {
@@ -256,6 +324,34 @@ export class FamilyHost<T> implements SingletonFamily {
         return { allowedKeys: error.allowed };
       throw error;
     }
+  }
+
+  #membersOf(key: string) {
+    return this.#context.directory.candidatesOf(`${this.#settings.family}:${key}`);
+  }
+
+  /** True if the key has a candidate that stays. */
+  #isPlaced(key: string): boolean {
+    return this.#membersOf(key).some(
+      ({ meta }) => !meta.leaves && !(this.#status.leaves && meta.host === this.#process.pid),
+    );
+  }
+
+  #isFull(): boolean {
+    const { maxJobsPerNode } = this.#settings;
+    return (
+      this.#candidates.size >= maxJobsPerNode &&
+      [...this.#candidates.keys()].every((key) => this.#keys.keys.has(key))
+    );
+  }
+
+  /** True if all hosts that the planner could choose are full. */
+  #areAllFull(): boolean {
+    const { machine } = this.#context.core;
+    const hosts = this.#stayingHosts().filter(
+      ({ meta, node }) => !meta.lacksQuorum && !machine.isSuspect(node),
+    );
+    return hosts.length > 0 && hosts.every(({ meta }) => meta.isFull);
   }
 
   #stayingHosts() {

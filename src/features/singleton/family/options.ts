@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
-import { checkBoolean } from "../../../kernel/validation/options.ts";
+import { checkBoolean, checkWholeNumber } from "../../../kernel/validation/options.ts";
 import { checkText } from "../../../kernel/validation/text.ts";
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import { checkMethodOptions, keysOf } from "../../../runtime/waiting/wait-options.ts";
@@ -11,6 +11,8 @@ const OPTION_KEYS = keysOf<SingletonsOptions>({
   replace: true,
   refreshMs: true,
   rebalanceAfterMs: true,
+  maxJobsPerNode: true,
+  concurrentMoves: true,
 });
 const DEFAULT_MS = 30_000;
 /** The name leaves about as much room for a key. */
@@ -23,6 +25,8 @@ export interface FamilySettings {
   readonly replace: boolean;
   readonly refreshMs: number;
   readonly rebalanceAfterMs: number;
+  readonly maxJobsPerNode: number;
+  readonly concurrentMoves: number;
 }
 
 /** Checks the arguments of `node.singletons`, except for the keys. @throws InvalidArgumentError */
@@ -34,7 +38,9 @@ export function familySettingsOf(family: unknown, options: SingletonsOptions): F
   if (checkMethodOptions(options, "singletons", OPTION_KEYS) === undefined)
     throw new InvalidArgumentError("options", options, "an object with the option keys");
   const {
+    concurrentMoves = 1,
     keys,
+    maxJobsPerNode = Number.POSITIVE_INFINITY,
     rebalanceAfterMs = DEFAULT_MS,
     refreshMs = DEFAULT_MS,
     replace = false,
@@ -51,7 +57,13 @@ export function familySettingsOf(family: unknown, options: SingletonsOptions): F
     replace,
     refreshMs,
     rebalanceAfterMs,
+    maxJobsPerNode: checkCount("maxJobsPerNode", maxJobsPerNode),
+    concurrentMoves: checkCount("concurrentMoves", concurrentMoves),
   };
+}
+
+function checkCount(path: string, value: unknown): number {
+  return value === Number.POSITIVE_INFINITY ? value : checkWholeNumber(path, value);
 }
 
 function checkDuration(path: string, value: unknown, minMs: number): void {

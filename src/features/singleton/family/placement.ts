@@ -1,5 +1,7 @@
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "../backoff.ts";
+import { JobBalance } from "./balance.ts";
+import { type HostView, PlannedHost } from "./planned-host.ts";
 
 /** While a job is not settled, the plan is reviewed this often, and an order that had no effect is repeated this often. */
 const REVIEW_MS = 250;
@@ -13,26 +15,26 @@ const MOVE_MS = 30_000;
 const HANDOVERS = { max: 32, countsForMs: 1_000 } as const;
 /** For this long after a move for balance, a failure of the job counts against its new host. */
 const PROBATION_MS = 2 * MOVE_MS;
-/** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */
-const AVOID_MS = { first: 60_000, last: 3_600_000 } as const;
-
-export interface HostView {
-  readonly id: string;
-  readonly node: string;
-  /** An `impaired` host is suspect, or cannot get leases. */
-  readonly state: "usable" | "impaired" | "leaving";
-}
+/** A job that fails twice on one host within this time moves, even if it ran for long enough to reset its backoff. */
+const RELAPSE_MS = 180_000;
 
 export interface CandidateView {
   readonly host: string;
   readonly phase: "waiting" | "starting" | "running" | "stopping" | "failed" | "leaving";
   /** How often the job has failed in a row, on any host. */
   readonly failures: number;
+  /** True if it offers a handover state. */
+  readonly hands?: boolean;
+  /** True if it only keeps that state, and takes up no room. Its phase is `leaving`. */
+  readonly keeps?: boolean;
 }
 
-/** `add` makes the host a candidate. `release` withdraws it in favour of another candidate, and `remove` for good. */
+/**
+ * `add` makes the host a candidate. `release` withdraws it in favour of another candidate, and `remove` for good. `keep` has the host
+ * take over the state of a key that has no room.
+ */
 export interface Order {
-  readonly kind: "add" | "release" | "remove";
+  readonly kind: "add" | "release" | "remove" | "keep";
   readonly host: string;
   readonly key: string;
   readonly failures: number;
@@ -41,36 +43,28 @@ export interface Order {
 interface PlacementOptions {
   readonly strict: boolean;
   readonly rebalanceAfterMs: number;
+  readonly concurrentMoves?: number;
   /** Returns the key's candidates on the current hosts. */
   candidatesOf(key: string): readonly CandidateView[];
 }
 
-interface Host {
-  readonly id: string;
-  state: HostView["state"];
-  readonly keys: Set<string>;
-  readonly node: string;
-  /** The keys that have just moved here for balance, and when the last one did. */
-  readonly arrivals: Set<string>;
-  arrivedAtMs: number;
-  /** A key that came here because it had failed elsewhere. It is the first to move for balance. */
-  displaced?: string;
-  failedMoves: number;
-  avoidUntilMs: number;
-}
-
 /** A key that does not simply run on its owner yet. */
 interface Unsettled {
-  readonly sinceMs: number;
-  /** Set during a move for balance. */
-  movesFrom?: Host | undefined;
+  sinceMs: number;
+  /** Set during a move for balance, or after a relapse. */
+  movesFrom?: PlannedHost | undefined;
   /** The host whose `add` is not confirmed yet. */
   adding?: string | undefined;
+  /** The same for `keep`. */
+  keeping?: string | undefined;
   readonly orderedAtMs: Map<string, number>;
   releasedAtMs?: number;
   failures: number;
   failedAtMs: number;
-  failedOn: readonly Host[];
+  failedOn: readonly PlannedHost[];
+  /** Set while the owner's candidate backs off. A relapse is a failure within `RELAPSE_MS` of the previous one on that host. */
+  failure?: "first" | "relapse" | undefined;
+  hasRelapsed?: boolean;
   runsSinceMs?: number | undefined;
   /** True if the key does not count as load, because it keeps failing or its `start` hangs. */
   isStuck: boolean;
@@ -86,15 +80,26 @@ export class JobPlacement {
   readonly #options: PlacementOptions;
   #listed: ReadonlySet<string> = new Set();
   /** Oldest first. */
-  #hosts = new Map<string, Host>();
-  readonly #owners = new Map<string, Host>();
+  #hosts = new Map<string, PlannedHost>();
+  readonly #owners = new Map<string, PlannedHost>();
   readonly #unsettled = new Map<string, Unsettled>();
-  #balancesAtMs = 0;
+  /** The keys without room, and whether a state is kept for each. A step visits them only if there is room. */
+  readonly #waiting = new Map<string, boolean>();
+  readonly #balance: JobBalance;
   #handovers = 0;
   #orders: Order[] = [];
 
   constructor(options: PlacementOptions) {
     this.#options = options;
+    this.#balance = new JobBalance(options.rebalanceAfterMs, options.concurrentMoves);
+  }
+
+  get waitingKeys(): number {
+    return this.#waiting.size;
+  }
+
+  get #usable(): PlannedHost[] {
+    return [...this.#hosts.values()].filter(({ state }) => state === "usable");
   }
 
   get unsettledKeys(): number {
@@ -115,30 +120,25 @@ export class JobPlacement {
     const changed = new Set(before.values());
     this.#hosts = new Map();
     for (const view of views) {
-      const { id, node } = view;
+      const { id } = view;
       const state = view.state === "impaired" && !hasUsable ? "usable" : view.state;
-      const host = before.get(id) ?? {
-        id,
-        node,
-        arrivals: new Set<string>(),
-        arrivedAtMs: 0,
-        state,
-        keys: new Set<string>(),
-        failedMoves: 0,
-        avoidUntilMs: 0,
-      };
+      const host = before.get(id) ?? new PlannedHost(view);
       if (before.get(id)?.state === state) changed.delete(host);
       else changed.add(host);
       host.state = state;
       this.#hosts.set(id, host);
     }
     for (const host of changed) for (const key of host.keys) this.touch(key, nowMs);
-    if (changed.size > 0) this.#balancesAtMs = nowMs + this.#options.rebalanceAfterMs;
-    return changed.size > 0;
+    if (changed.size === 0) return false;
+    const hosts = [...this.#hosts.values()];
+    for (const host of hosts) host.siblings = hosts.filter(({ node }) => node === host.node);
+    this.#balance.hostsChanged(changed, this.#usable, nowMs);
+    return true;
   }
 
   /** Has the next step look at a key, whose candidates may have changed. */
   touch(key: string, nowMs: number): void {
+    this.#waiting.delete(key);
     if (!this.#unsettled.has(key)) this.#unsettled.set(key, newUnsettled(nowMs));
   }
 
@@ -146,6 +146,7 @@ export class JobPlacement {
   answered({ host, key }: Order): void {
     const job = this.#unsettled.get(key);
     if (job?.adding === host) job.adding = undefined;
+    if (job?.keeping === host) job.keeping = undefined;
   }
 
   /** Returns the orders to send, and when the next step is due if nothing changes. */
@@ -169,16 +170,55 @@ export class JobPlacement {
     ).length;
     // All running jobs must count before any new one is placed.
     for (const { candidates, job, key } of jobs) this.#adopt(key, job, candidates);
-    for (const { candidates, job, key } of jobs) {
-      const isSettled = this.#listed.has(key)
-        ? this.#place(key, job, candidates, nowMs)
-        : this.#remove(key, job, candidates, nowMs);
-      if (isSettled) this.#unsettled.delete(key);
-    }
-    if (nowMs >= this.#balancesAtMs) this.#balance(nowMs);
-    const times = [this.#balancesAtMs, ...Array.from(this.#hosts.values(), (host) => host.avoidUntilMs)];
+    for (const host of this.#hosts.values()) host.outgoing.clear();
+    for (const { candidates, key } of jobs)
+      for (const { host, keeps } of candidates)
+        if (!keeps && host !== this.#owners.get(key)?.id) this.#hosts.get(host)?.outgoing.add(key);
+    // Jobs that exist get room first, then the keys that have waited, and then new ones.
+    const exists = (candidates: readonly CandidateView[]) => candidates.some(({ keeps }) => !keeps);
+    for (const { candidates, job, key } of jobs)
+      if (exists(candidates)) this.#visit(key, job, candidates, nowMs);
+    for (const { candidates, job, key } of jobs)
+      if (!exists(candidates) && candidates.length > 0) this.#visit(key, job, candidates, nowMs);
+    this.#admitWaiting(nowMs);
+    for (const { candidates, job, key } of jobs)
+      if (candidates.length === 0) this.#visit(key, job, candidates, nowMs);
+    this.#rebalance(nowMs);
+    const times = this.#balance.dueTimesMs;
     if (this.#unsettled.size > 0) times.push(nowMs + REVIEW_MS);
     return { orders: this.#orders, dueAtMs: Math.min(...times.filter((atMs) => atMs > nowMs)) };
+  }
+
+  #visit(key: string, job: Unsettled, candidates: readonly CandidateView[], nowMs: number): void {
+    const isSettled = this.#listed.has(key)
+      ? this.#place(key, job, candidates, nowMs)
+      : this.#remove(key, job, candidates, nowMs);
+    if (isSettled) this.#unsettled.delete(key);
+  }
+
+  #admitWaiting(nowMs: number): void {
+    const room = this.#usable.reduce((sum, host) => sum + Math.max(0, host.room), 0);
+    if (room === 0) return;
+    for (const [key] of [...this.#waiting].sort(([, a], [, b]) => Number(b) - Number(a)).slice(0, room)) {
+      const job = newUnsettled(nowMs);
+      this.#waiting.delete(key);
+      this.#unsettled.set(key, job);
+      this.#visit(key, job, this.#options.candidatesOf(key), nowMs);
+    }
+  }
+
+  /** Sets a key without room aside, once its state is on a host that stays. Returns true if it has. */
+  #wait(key: string, job: Unsettled, candidates: readonly CandidateView[], nowMs: number): boolean {
+    const isLeaving = ({ host }: CandidateView) => this.#hosts.get(host)?.state === "leaving";
+    const keeper = this.#usable.at(-1);
+    if (
+      keeper !== undefined &&
+      candidates.some((each) => each.hands && each.phase === "leaving" && isLeaving(each))
+    )
+      this.#order("keep", keeper.id, key, job, nowMs);
+    if (candidates.some((each) => !each.keeps || isLeaving(each))) return false;
+    this.#waiting.set(key, candidates.length > 0);
+    return true;
   }
 
   /** Makes the host that has the job its owner, unless the job is to leave it. */
@@ -209,25 +249,20 @@ export class JobPlacement {
   }
 
   #place(key: string, job: Unsettled, candidates: readonly CandidateView[], nowMs: number): boolean {
-    const candidateOn = (host: Host | undefined) =>
+    const candidateOn = (host: PlannedHost | undefined) =>
       candidates.find((each) => each.host === host?.id && each.phase !== "leaving");
     let owner = this.#owners.get(key);
     if (owner !== undefined) track(key, job, owner, candidateOn(owner), nowMs);
-    // This comes before the owner's own next attempt.
-    const leavesAtMs = job.failedAtMs + exponentialBackoff(BACKOFF_MS, job.failures - 1) / 2;
-    if (
-      owner !== undefined &&
-      candidateOn(owner)?.phase === "failed" &&
-      job.failures >= LOCAL_ATTEMPTS &&
-      nowMs >= leavesAtMs
-    ) {
-      job.failedOn = job.failedOn.includes(owner) ? [owner] : [...job.failedOn, owner];
-      owner = undefined;
-    }
-    owner ??= this.#replacementOf(candidates, job) ?? this.#choose(job.failedOn, nowMs);
+    // A job that started while its state is on the way to a keeper would not find it.
+    if (job.keeping !== undefined && this.#hosts.has(job.keeping)) return false;
+    if (owner !== undefined && job.failure !== undefined) owner = this.#afterFailure(key, job, owner, nowMs);
+    // Another planner may have filled the host.
+    if (candidateOn(owner) === undefined && owner?.hasRoomFor(key) === false) owner = undefined;
+    owner ??= this.#replacementOf(key, candidates, job) ?? this.#choose(key, job.failedOn, nowMs);
     this.#setOwner(key, owner);
+    if (owner === undefined) return this.#wait(key, job, candidates, nowMs);
     const own = candidateOn(owner);
-    if (owner !== undefined && own === undefined) this.#order("add", owner.id, key, job, nowMs);
+    if (own === undefined) this.#order("add", owner.id, key, job, nowMs);
     if (own === undefined || own.phase === "stopping" || job.adding === own.host) return false;
     for (const other of candidates) {
       // The resolver ends one of two holders, and an impaired holder may recover.
@@ -241,70 +276,76 @@ export class JobPlacement {
       this.#order("release", other.host, key, job, nowMs);
     }
     if (job.runsSinceMs === undefined || candidates.length > 1) return false;
-    if (job.failures > 0 && nowMs - job.runsSinceMs < STABLE_RUN_MS) return false;
+    if (job.failures > 0 && nowMs - job.runsSinceMs < (job.hasRelapsed ? RELAPSE_MS : STABLE_RUN_MS))
+      return false;
     // The job runs here, so a host that has failed it and runs nothing else is broken.
     for (const host of job.failedOn)
-      if (host.keys.size === 0 && host.avoidUntilMs <= nowMs) avoid(host, nowMs);
-    if (owner !== undefined && job.failedOn.length > 0) owner.displaced = key;
+      if (host.keys.size === 0 && host.avoidUntilMs <= nowMs) host.avoid(nowMs);
+    if (job.failedOn.length > 0 && !job.hasRelapsed) owner.displaced = key;
     return true;
   }
 
+  /** Returns the host for a failed job's next attempt. */
+  #afterFailure(key: string, job: Unsettled, owner: PlannedHost, nowMs: number): PlannedHost {
+    // This comes before the owner's own next attempt.
+    const leavesAtMs = job.failedAtMs + exponentialBackoff(BACKOFF_MS, job.failures - 1) / 2;
+    const failsQuickly = job.failures >= LOCAL_ATTEMPTS;
+    if (nowMs < leavesAtMs || !(failsQuickly || job.failure === "relapse")) return owner;
+    const isFirstHost = job.failedOn.length === 0;
+    job.failedOn = job.failedOn.includes(owner) ? [owner] : [...job.failedOn, owner];
+    const next = this.#choose(key, job.failedOn, nowMs) ?? owner;
+    if (failsQuickly || next === owner) return next;
+    // A job that has failed elsewhere too says nothing about this host.
+    if (isFirstHost) owner.quarantineIfFailing(nowMs - RELAPSE_MS, nowMs);
+    job.hasRelapsed = true;
+    // On a slow network the owner restarts the job first, which must not call the move off.
+    job.movesFrom = owner;
+    job.sinceMs = nowMs;
+    return next;
+  }
+
   /** After a hot reload, jobs stay on their node. */
-  #replacementOf([only]: readonly CandidateView[], job: Unsettled): Host | undefined {
+  #replacementOf(key: string, [only]: readonly CandidateView[], job: Unsettled): PlannedHost | undefined {
     const former = this.#hosts.get(only?.host ?? "");
     if (former?.state !== "leaving" || job.failedOn.length > 0) return undefined;
-    return [...this.#hosts.values()].find(({ node, state }) => node === former.node && state === "usable");
+    return former.siblings.find((host) => host.state === "usable" && host.hasRoomFor(key));
   }
 
   /** Returns the host with the fewest jobs. Of equals it takes the youngest, which a rolling deploy will not replace next. */
-  #choose(failedOn: readonly Host[], nowMs: number): Host | undefined {
-    const costOf = (host: Host): number =>
+  #choose(key: string, failedOn: readonly PlannedHost[], nowMs: number): PlannedHost | undefined {
+    const costOf = (host: PlannedHost): number =>
       (2 * (failedOn.indexOf(host) + 1) + Number(host.avoidUntilMs > nowMs)) * (this.#owners.size + 1) +
       host.keys.size;
-    let best: Host | undefined;
+    let best: PlannedHost | undefined;
     for (const host of this.#hosts.values())
-      if (host.state === "usable" && (best === undefined || costOf(host) <= costOf(best))) best = host;
+      if (
+        host.state === "usable" &&
+        host.hasRoomFor(key) &&
+        (best === undefined || costOf(host) <= costOf(best))
+      )
+        best = host;
     return best;
   }
 
-  /** Starts moves from the fullest hosts to the emptiest. Each host takes part in one move at a time. */
-  #balance(nowMs: number): void {
-    // A key that is not settled counts only against getting more jobs, so that a restart moves no other job.
+  #rebalance(nowMs: number): void {
     const loads = new Map(
       Array.from(this.#hosts.values(), (host) => [
         host,
-        { host, settled: host.keys.size, all: host.keys.size },
+        { host, settled: host.keys.size, all: host.keys.size, moves: 0 },
       ]),
     );
-    const moving = new Set<Host>();
     for (const [key, { isStuck, movesFrom }] of this.#unsettled) {
-      const load = loads.get(this.#owners.get(key) as Host);
+      const load = loads.get(this.#owners.get(key) as PlannedHost);
       if (load === undefined) continue;
       load.settled -= 1;
       if (isStuck) load.all -= 1;
-      if (movesFrom !== undefined) moving.add(movesFrom).add(load.host);
+      if (movesFrom === undefined) continue;
+      for (const each of [load, loads.get(movesFrom)]) if (each !== undefined) each.moves += 1;
     }
-    const usable = [...loads.values()].filter(
-      ({ host }) => host.state === "usable" && host.avoidUntilMs <= nowMs,
-    );
-    const total = usable.reduce((sum, { all }) => sum + all, 0);
-    // The fullest hosts keep the remainder, which takes the fewest moves.
-    const free = usable
-      .sort((a, b) => a.all - b.all)
-      .map((load, rank) => ({ ...load, share: Math.floor((total + rank) / usable.length) }))
-      .filter(({ host }) => !moving.has(host));
-    const sources = free
-      .filter(({ settled, share }) => settled > share)
-      .sort((a, b) => b.settled - a.settled);
-    const targets = free.filter(({ all, share }) => all < share);
-    for (const [index, source] of sources.entries()) {
-      const target = targets[index];
-      if (target !== undefined && source.settled - target.all > 1)
-        this.#moveOne(source.host, target.host, nowMs);
-    }
+    for (const [from, to] of this.#balance.moves([...loads.values()], nowMs)) this.#moveOne(from, to, nowMs);
   }
 
-  #moveOne(from: Host, to: Host, nowMs: number): void {
+  #moveOne(from: PlannedHost, to: PlannedHost, nowMs: number): void {
     const { displaced = "" } = from;
     for (const key of from.keys.has(displaced) && !this.#unsettled.has(displaced) ? [displaced] : from.keys) {
       if (this.#unsettled.has(key)) continue;
@@ -318,9 +359,14 @@ export class JobPlacement {
     }
   }
 
-  #setOwner(key: string, owner: Host | undefined): void {
-    if (this.#owners.get(key) === owner) return;
-    this.#owners.get(key)?.keys.delete(key);
+  #setOwner(key: string, owner: PlannedHost | undefined): void {
+    const former = this.#owners.get(key);
+    if (former === owner) return;
+    former?.keys.delete(key);
+    former?.failedAtMs.delete(key);
+    if (this.#options.candidatesOf(key).some(({ host, keeps }) => host === former?.id && !keeps))
+      former?.outgoing.add(key);
+    owner?.outgoing.delete(key);
     owner?.keys.add(key);
     if (owner === undefined) this.#owners.delete(key);
     else this.#owners.set(key, owner);
@@ -331,6 +377,7 @@ export class JobPlacement {
     if (job.adding === host || job.orderedAtMs.has(kind + host)) return;
     job.orderedAtMs.set(kind + host, nowMs);
     if (kind === "add") job.adding = host;
+    if (kind === "keep") job.keeping = host;
     this.#orders.push({ kind, host, key, failures: job.failures });
   }
 }
@@ -339,12 +386,16 @@ export class JobPlacement {
 function track(
   key: string,
   job: Unsettled,
-  owner: Host,
+  owner: PlannedHost,
   own: CandidateView | undefined,
   nowMs: number,
 ): void {
   job.runsSinceMs = own?.phase === "running" ? (job.runsSinceMs ?? nowMs) : undefined;
-  if (own?.phase === "failed" && own.failures !== job.failures) {
+  if (own?.phase !== "failed") job.failure = undefined;
+  else if (job.failure === undefined || own.failures !== job.failures) {
+    const previousMs = owner.failedAtMs.get(key) ?? Number.NEGATIVE_INFINITY;
+    job.failure = nowMs - previousMs < RELAPSE_MS ? "relapse" : "first";
+    owner.failedAtMs.set(key, nowMs);
     job.failures = own.failures;
     job.failedAtMs = nowMs;
   }
@@ -352,18 +403,12 @@ function track(
   job.isStuck = job.failures >= LOCAL_ATTEMPTS || (own?.phase === "starting" && isOverdue);
   if (own?.phase === "running" || job.isStuck || isOverdue) job.movesFrom = undefined;
   if (!owner.arrivals.has(key)) return;
-  if (job.failures >= LOCAL_ATTEMPTS) avoid(owner, nowMs);
+  if (job.failures >= LOCAL_ATTEMPTS) owner.avoid(nowMs);
   else if (job.isStuck || own?.phase === "failed") {
     // No further job follows until this one has been retried, or its `start` has returned.
     owner.avoidUntilMs = Math.max(owner.avoidUntilMs, nowMs + 2 * REPEAT_MS);
     owner.arrivedAtMs = nowMs;
   }
-}
-
-function avoid(host: Host, nowMs: number): void {
-  host.avoidUntilMs = nowMs + exponentialBackoff(AVOID_MS, host.failedMoves);
-  host.failedMoves += 1;
-  host.arrivals.clear();
 }
 
 function newUnsettled(sinceMs: number): Unsettled {

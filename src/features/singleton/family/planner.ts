@@ -10,12 +10,16 @@ import type { CandidateContext } from "../singleton.ts";
 import type { CandidateStatus } from "../singleton-group.ts";
 import { batchOf, type HostRequest, type HostStatus, hostsOf } from "./family-group.ts";
 import type { FamilySettings } from "./options.ts";
-import { type CandidateView, type HostView, JobPlacement, type Order } from "./placement.ts";
+import { type CandidateView, JobPlacement, type Order } from "./placement.ts";
+import type { HostView } from "./planned-host.ts";
 import type { SharedKeys } from "./shared-keys.ts";
 
 /** A step visits all unsettled keys. Waiting this long for each before the next step keeps the planner's share of the CPU small. */
 const PAUSE_MS_PER_KEY = 0.02;
 
+const ROOM_WARNING_EVERY_MS = 60_000;
+const ROOM_WARNING =
+  "Some keys of a family of singletons wait for room. Add a node, or raise maxJobsPerNode.";
 const LIST_WARNING = "Cannot read the keys of a family of singletons. Its jobs go on with the previous list.";
 
 /** Runs on a family's oldest host. It reads the keys, feeds `JobPlacement` from the group tables, and sends its orders to the hosts. */
@@ -34,6 +38,7 @@ export class FamilyPlanner {
   #hostIds: ReadonlySet<string> = new Set();
   #isStepSoon = false;
   #failedReads = 0;
+  #warnsAtMs = 0;
   #isClosed = false;
 
   constructor(context: CandidateContext, settings: FamilySettings, keys: SharedKeys) {
@@ -101,7 +106,20 @@ export class FamilyPlanner {
     const idle = hosts.filter(({ id }) => !this.#queues.has(id));
     for (const order of orders) getOrCreate(this.#queues, order.host, () => new Map()).set(order.key, order);
     for (const { id } of idle) void this.#sendOrders(id as Pid);
-    if (Number.isFinite(dueAtMs) && !this.#isStepSoon) this.#nextStep.set(dueAtMs - nowMs);
+    const nextAtMs = Math.min(dueAtMs, this.#warnOfWaiting(nowMs));
+    if (Number.isFinite(nextAtMs) && !this.#isStepSoon) this.#nextStep.set(nextAtMs - nowMs);
+  }
+
+  /** Returns when the next warning is due. */
+  #warnOfWaiting(nowMs: number): number {
+    const { family, maxJobsPerNode } = this.#settings;
+    const waiting = this.#placement.waitingKeys;
+    if (waiting === 0) return Number.POSITIVE_INFINITY;
+    if (nowMs >= this.#warnsAtMs) {
+      this.#warnsAtMs = nowMs + ROOM_WARNING_EVERY_MS;
+      this.#context.core.logger.warn({ singletons: family, waiting, maxJobsPerNode }, ROOM_WARNING);
+    }
+    return this.#warnsAtMs;
   }
 
   /** Sends one batch at a time, so that a host is not given jobs faster than it can announce them. */
@@ -128,13 +146,18 @@ export class FamilyPlanner {
 
   #viewOf({ meta, node, pid }: Member<HostStatus>): HostView {
     const isImpaired = meta.lacksQuorum || this.#context.core.machine.isSuspect(node);
-    return { id: pid, node, state: meta.leaves ? "leaving" : isImpaired ? "impaired" : "usable" };
+    return {
+      id: pid,
+      node,
+      maxJobs: meta.maxJobs,
+      state: meta.leaves ? "leaving" : isImpaired ? "impaired" : "usable",
+    };
   }
 
   #candidatesOf(key: string): CandidateView[] {
     return this.#context.directory.candidatesOf(`${this.#settings.family}:${key}`).flatMap(({ meta }) => {
-      const { failures = 0, host = "" } = meta;
-      return this.#hostIds.has(host) ? { host, phase: phaseOf(meta), failures } : [];
+      const { failures = 0, hands, host = "", keeps = false } = meta;
+      return this.#hostIds.has(host) ? { host, phase: phaseOf(meta), failures, hands, keeps } : [];
     });
   }
 }

@@ -10,6 +10,7 @@ import { type SharedKeys, tooManyKeys } from "./shared-keys.ts";
 import type { RefreshResult } from "./types.ts";
 
 const POLL_MS = 20;
+const NO_ROOM = "No node has room for this job. Add a node, or raise maxJobsPerNode.";
 
 /** A host's answer to `refresh`. It is undefined if the host is not the planner. */
 export type RefreshAnswer = { readonly version: number } | { readonly allowedKeys: number } | undefined;
@@ -18,12 +19,13 @@ interface Refreshed {
   readonly family: string;
   readonly keys: SharedKeys;
   plannerPid(): Pid | undefined;
+  lacksRoom(key: string): boolean;
 }
 
 /** Implements `SingletonFamily.refresh`. It follows this node's own tables, so the caller can reach each job when it resolves. */
 export async function refreshFamily(
   { core, directory, node }: CandidateContext,
-  { family, keys, plannerPid }: Refreshed,
+  { family, keys, lacksRoom, plannerPid }: Refreshed,
   { signal, timeoutMs }: WaitOptions,
 ): Promise<RefreshResult> {
   const leftMs = countdown(core.clock, timeoutMs);
@@ -72,7 +74,9 @@ export async function refreshFamily(
   const failed = new Map<string, string>();
   for (const key of new Set([...keys.keys, ...directory.keysOf(family)]))
     while (keys.keys.has(key) ? !runs(key) && !failed.has(key) : statusesOf(key).length > 0) {
-      const failure = statusesOf(key).find((status) => status.failed !== undefined)?.failed;
+      const failure =
+        statusesOf(key).find((status) => status.failed !== undefined)?.failed ??
+        (lacksRoom(key) ? NO_ROOM : undefined);
       if (failure !== undefined && keys.keys.has(key)) failed.set(key, failure);
       else await waitFor(`the job of the key ${quote(key)} to ${keys.keys.has(key) ? "start" : "stop"}`);
     }

@@ -22,11 +22,18 @@ export interface SingletonsOptions extends SingletonOptions {
   readonly refreshMs?: number | undefined;
   /** How long the set of nodes must be unchanged before jobs move for balance. `Infinity`: never. Default: 30,000. */
   readonly rebalanceAfterMs?: number | undefined;
+  /**
+   * The most jobs of this family that this node takes, including those that start, stop or wait for a retry. Keys for which no node has
+   * room wait. A whole number of at least 1. Default: `Infinity`.
+   */
+  readonly maxJobsPerNode?: number | undefined;
+  /** How many jobs may move to or from each node at a time for balance. The value of the node that reads `keys` applies. Default: 1. */
+  readonly concurrentMoves?: number | undefined;
 }
 
 /** The result of `family.refresh`. */
 export interface RefreshResult {
-  /** The error message of each listed key whose job has failed, and does not run. */
+  /** The error message of each listed key that does not run, because its job has failed or no node has room for it. */
   readonly failed: ReadonlyMap<string, string>;
 }
 
@@ -35,8 +42,8 @@ export interface SingletonFamily extends AsyncDisposable {
   /** The keys whose jobs run on this node now. */
   readonly localKeys: string[];
   /**
-   * Has `keys` read again. Resolves when the jobs of removed keys have stopped, and each listed key runs or has failed to start. The
-   * default timeout is three times `limits.registerMs`, or with `strict` three times the leases' `ttlMs` if that is longer.
+   * Has `keys` read again. Resolves when the jobs of removed keys have stopped, and each listed key runs, has failed to start or
+   * waits for room. The default timeout is three times `limits.registerMs`, or with `strict` three times the leases' `ttlMs` if that is longer.
    *
    * @throws CallFailedError if `keys` throws, hangs or returns an invalid list; LimitExceededError for too many keys; TimeoutError;
    * NoSuchProcessError if all nodes have left the family; BusClosedError

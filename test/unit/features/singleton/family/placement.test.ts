@@ -2,10 +2,10 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
   type CandidateView,
-  type HostView,
   JobPlacement,
   type Order,
 } from "../../../../../src/features/singleton/family/placement.ts";
+import type { HostView } from "../../../../../src/features/singleton/family/planned-host.ts";
 
 const REBALANCE_AFTER_MS = 30_000;
 const MAX_STEPS = 1_000;

@@ -1,0 +1,72 @@
+import { exponentialBackoff } from "../../../kernel/random.ts";
+
+/** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */
+const AVOID_MS = { first: 60_000, last: 3_600_000 } as const;
+/** The same for jobs that run for a while before they fail. It is longer, because each trial costs many jobs minutes. */
+const QUARANTINE_MS = { first: 600_000, last: AVOID_MS.last } as const;
+
+export interface HostView {
+  readonly id: string;
+  readonly node: string;
+  /** An `impaired` host is suspect, or cannot get leases. */
+  readonly state: "usable" | "impaired" | "leaving";
+  readonly maxJobs?: number | undefined;
+}
+
+/** What the planner knows about one host. */
+export class PlannedHost {
+  readonly id: string;
+  readonly node: string;
+  readonly maxJobs: number;
+  state: HostView["state"];
+  /** The hosts of its node, including this one. There are two during a hot reload. */
+  siblings: readonly PlannedHost[] = [];
+  /** The keys that it owns. */
+  readonly keys = new Set<string>();
+  /** Other keys that still have a candidate here, and so take up room. */
+  readonly outgoing = new Set<string>();
+  /** When the jobs of its keys last failed here. */
+  readonly failedAtMs = new Map<string, number>();
+  /** The keys that have just moved here for balance, and when the last one did. */
+  readonly arrivals = new Set<string>();
+  arrivedAtMs = 0;
+  /** A key that came here because it had failed to start elsewhere. It is the first to move for balance. */
+  displaced: string | undefined;
+  failedMoves = 0;
+  avoidUntilMs = 0;
+  quarantinedUntilMs = 0;
+  #quarantines = 0;
+
+  constructor({ id, maxJobs = Number.POSITIVE_INFINITY, node, state }: HostView) {
+    this.id = id;
+    this.node = node;
+    this.maxJobs = maxJobs;
+    this.state = state;
+  }
+
+  /** How many more jobs its node can take. */
+  get room(): number {
+    return this.siblings.reduce((room, { keys, outgoing }) => room - keys.size - outgoing.size, this.maxJobs);
+  }
+
+  /** A key that is on the node already needs no further room there. */
+  hasRoomFor(key: string): boolean {
+    const own = Number(this.keys.has(key));
+    if (this.room + own > 0) return true;
+    return this.keys.size - own < this.maxJobs && this.siblings.some(({ outgoing }) => outgoing.has(key));
+  }
+
+  avoid(nowMs: number): void {
+    this.avoidUntilMs = nowMs + exponentialBackoff(AVOID_MS, this.failedMoves);
+    this.failedMoves += 1;
+    this.arrivals.clear();
+  }
+
+  /** Keeps the balance from refilling this host, if at least half of its jobs have failed since `sinceMs`. */
+  quarantineIfFailing(sinceMs: number, nowMs: number): void {
+    if (nowMs < this.quarantinedUntilMs) return;
+    if (2 * [...this.failedAtMs.values()].filter((atMs) => atMs > sinceMs).length < this.keys.size) return;
+    if (nowMs - this.quarantinedUntilMs > QUARANTINE_MS.last) this.#quarantines = 0;
+    this.quarantinedUntilMs = nowMs + exponentialBackoff(QUARANTINE_MS, this.#quarantines++);
+  }
+}

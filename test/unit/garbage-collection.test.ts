@@ -269,6 +269,24 @@ describe.each([false, true])("with strict: %s", (strict) => {
       }
     }));
 
+  test("a singleton frees its ended runs, even an abandoned start", () =>
+    expectFreed(async ({ a, sim, track }) => {
+      let runs = 0;
+      a.singleton(
+        "job",
+        async ({ fail, signal }) => {
+          if (++runs > 2) return undefined;
+          track("signal", signal);
+          fail("closed");
+          if (runs === 2) await track("wait", new Promise(() => {}));
+          return { stop: () => track("state", {}) };
+        },
+        { strict },
+      );
+      await sim.sleep(40_000);
+      expect(runs).toBe(3);
+    }));
+
   test.each(["loses its key", "fails", "is left"])("a family's job that %s is freed", (end) =>
     expectFreed(async ({ a, b, keep, sim, track }) => {
       const keys = new Set(["x", "y"]);

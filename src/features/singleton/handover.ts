@@ -1,7 +1,8 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Member } from "../../groups/types.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
-import { monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
+import { monotonicNow, nextMicrotask, waitAtMost } from "../../kernel/time/clock.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
@@ -15,18 +16,23 @@ import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
 const ANNOUNCE = { strict: { minMs: 2_000, roundTrips: 2 }, plain: { minMs: 500, roundTrips: 4 } } as const;
 /**
  * How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. While one is
- * available, the wait is repeated: until the drain's deadline, or outside a drain for `limits.drainMs`.
+ * expected, the wait is repeated: until the drain's deadline, or outside a drain for `limits.drainMs`.
  */
 const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const FETCH_STATE_MS = 5_000;
+/** It waits this much longer for a state that has been announced, because the sender keeps no copy of it. */
+const LATE_STATE_MS = 25_000;
 /** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
 const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
+
+type StateReply = { readonly state: unknown } | undefined;
 
 /** A candidate's access to the singleton's group. */
 interface CandidateGroup {
   readonly strict: boolean;
   others(): readonly Member<CandidateStatus>[];
+  watch(onChange: () => void): () => void;
   /** True if a family is going to add a candidate. */
   expectsCandidate(): boolean;
   updateStatus(change: Partial<CandidateStatus>): void;
@@ -38,7 +44,9 @@ export class JobHandover {
   readonly #core: NodeCore;
   readonly #name: string;
   readonly #group: CandidateGroup;
-  #offer: { readonly state: Value; readonly given: Deferred<void> } | undefined;
+  #offer: { readonly state: Value; readonly given: Deferred<void>; endWatch(): void } | undefined;
+  /** The fencing token of this candidate's last run, and the earlier runs that its node still listed when it began. */
+  #lastRun: { readonly token: number; readonly earlier: readonly Pid[] } = { token: 0, earlier: [] };
   /** A state that is still on its way to the bus would be lost if this node stopped. */
   #stateSent: Promise<void> | undefined;
 
@@ -53,6 +61,15 @@ export class JobHandover {
     return this.#offer !== undefined;
   }
 
+  /** True if another candidate leaves with the state, and no third one would take it. */
+  get isStateStranded(): boolean {
+    const others = this.#group.others();
+    return (
+      others.some(({ meta }) => meta.hands && meta.leaves) &&
+      !others.some(({ meta }) => !meta.leaves && isAvailable(meta))
+    );
+  }
+
   /** Answers the next holder's request for the state. */
   give(): unknown {
     const state = this.pop();
@@ -63,14 +80,25 @@ export class JobHandover {
   /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
   async offer(state: Value | undefined): Promise<void> {
     if (state === undefined) return;
-    this.#offer = { state, given: deferred() };
+    // Events come during a step of the state machine, in which the status cannot be updated.
+    const endWatch = this.#group.watch(() => nextMicrotask(() => this.#dropIfStale()));
+    this.#offer = { state, given: deferred(), endWatch };
     this.#group.updateStatus({ hands: true, stateBytes: state.bytes.length });
     if (this.#group.others().length === 0) return;
     const timeoutMs = this.#core.roundTrips.waitMs(ANNOUNCE[this.#group.strict ? "strict" : "plain"]);
     await this.#core.drainDeadline.wait("handover", timeoutMs, this.#node.settled({ timeoutMs }));
   }
 
-  async awaitSuccessor(): Promise<void> {
+  /** The state is stale once a later run has started without it. A holder that has only got the name may still ask for it. */
+  #dropIfStale(): void {
+    const { earlier, token } = this.#lastRun;
+    const isLater = ({ meta, pid }: Member<CandidateStatus>): boolean =>
+      meta.token === undefined ? !earlier.includes(meta.pid ?? pid) : meta.token > token;
+    if (this.#group.others().some((other) => other.meta.runs && isLater(other))) this.pop();
+  }
+
+  async awaitSuccessor(leaves: boolean): Promise<void> {
+    if (leaves && this.hasState) this.#group.updateStatus({ leaves });
     const { clock, drainDeadline, limits, roundTrips } = this.#core;
     const beganAtMs = monotonicNow(clock);
     for (
@@ -81,9 +109,8 @@ export class JobHandover {
       const others = this.#group.others();
       waits =
         monotonicNow(clock) < (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) &&
-        (others.some(({ meta }) => isAvailable(meta)) ||
-          (others.length === 0 && this.#group.expectsCandidate())) &&
-        !others.some(({ meta }) => meta.runs);
+        (others.some(({ meta }) => !meta.leaves && (isAvailable(meta) || meta.failed !== undefined)) ||
+          this.#group.expectsCandidate());
     }
     this.pop();
     await this.#stateSent;
@@ -99,25 +126,26 @@ export class JobHandover {
     const handover = this.#offer;
     if (handover === undefined) return undefined;
     this.#offer = undefined;
+    handover.endWatch();
     handover.given.resolve();
     // Otherwise a later holder would ask this node instead of the node that has the state.
     this.#group.updateStatus({ hands: false });
     return handover.state;
   }
 
-  async fetch(): Promise<Value | undefined> {
+  async fetch(token = 0n): Promise<Value | undefined> {
+    const earlier = this.#group.others().flatMap(({ meta, pid }) => meta.pid ?? (meta.runs ? pid : []));
+    this.#lastRun = { token: Number(token), earlier };
     const own = this.pop();
     if (own !== undefined) return own;
     // Try every candidate that offers state, because an offer may be stale: the state may have been fetched already.
     for (const { meta, node, pid } of this.#group.others()) {
       // The offer of a candidate that still seems to hold the name may not have arrived yet.
-      const mayOffer = meta.pid !== undefined && !meta.strict && !this.#core.machine.isSuspect(node);
+      const mayOffer =
+        meta.pid !== undefined && (!meta.strict || meta.stops) && !this.#core.machine.isSuspect(node);
       if (!meta.hands && !mayOffer) continue;
-      const bytes = Math.min(Math.max(0, Number(meta.stateBytes) || 0), this.#core.message.bytes);
       try {
-        const given = await this.#node.call<{ readonly state: unknown } | undefined>(pid, "take", {
-          timeoutMs: fetchTimeoutMs(bytes),
-        });
+        const given = await this.#take(pid, meta);
         if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
       } catch (error) {
         if (!meta.hands) continue;
@@ -128,6 +156,23 @@ export class JobHandover {
       }
     }
     return undefined;
+  }
+
+  async #take(giver: Pid, { hands, stateBytes }: CandidateStatus): Promise<StateReply> {
+    const { clock, message } = this.#core;
+    const expectedMs = fetchTimeoutMs(Math.min(Math.max(0, Number(stateBytes) || 0), message.bytes));
+    const ask = (timeoutMs: number) => this.#node.call<StateReply>(giver, "take", { timeoutMs });
+    if (!hands) return ask(expectedMs);
+    const reply = deferred<StateReply>();
+    ask(expectedMs + LATE_STATE_MS).then(reply.resolve, reply.reject);
+    // Replies keep their order, so the second one comes first only if the first request or its reply was lost.
+    const cancel = clock.after(expectedMs, () => {
+      ask(LATE_STATE_MS).then((given) => {
+        if (given === undefined) reply.reject(new Error("The reply with the state was lost."));
+        else reply.resolve(given);
+      }, reply.reject);
+    });
+    return reply.promise.finally(cancel);
   }
 }
 

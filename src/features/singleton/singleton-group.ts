@@ -33,7 +33,7 @@ export interface CandidateStatus {
   /** For a job of `node.singletons`: the family's name, and its host process on the candidate's node. */
   readonly family?: string;
   readonly host?: Pid;
-  /** True once a family has withdrawn this candidate. */
+  /** True once a family has withdrawn this candidate, or it only stays to hand over its state. */
   readonly leaves?: boolean;
   /** True if this member only keeps the state of a key that waits for room. Version 0.5.0 does not set it. */
   readonly keeps?: boolean;

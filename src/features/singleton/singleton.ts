@@ -1,21 +1,28 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
-import { BusClosedError, messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
-import { quote } from "../../kernel/errors/quote.ts";
+import { BusClosedError, messageOf } from "../../kernel/errors/errors.ts";
 import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
-import { exponentialBackoff } from "../../kernel/random.ts";
-import { MAX_TIMER_MS, monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
+import type { Random } from "../../kernel/random.ts";
+import { monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
+import type { Value } from "../../kernel/values/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { RouteReceiver } from "../../node/routes/route-receiver.ts";
 import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
-import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "./backoff.ts";
+import { BACKOFF_MS, LOCAL_ATTEMPTS, retryDelayMs, STABLE_RUN_MS } from "./backoff.ts";
+import {
+  abandonAfterFailure,
+  awaitCallback,
+  type CallbackOwner,
+  HANDLER_GRACE_MS,
+  StartTimeoutError,
+} from "./callback-waits.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
 import { type CandidateStatus, groupOf, isAvailable, joinOrExit, publishStatus } from "./singleton-group.ts";
@@ -25,10 +32,6 @@ import type { Singleton, SingletonRole, Started } from "./types.ts";
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
-/** How long a message handler may keep running after the singleton has to stop. */
-const HANDLER_GRACE_MS = 10_000;
-/** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
-const START_GRACE_MS = 30_000;
 /** In a drain, how often a holder checks for work that may need it, and how long it waits for that if it has a successor. */
 const WORK_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
 
@@ -36,14 +39,8 @@ const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const RUN_FAILED_WARNING = "A singleton has called fail(), and will start again.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
-const OVER_LIMIT_HINT =
-  " It must return within limits.singletonMs. Run the job itself in the background, until signal aborts.";
-const LEAVING_HINT = " This node is leaving and no longer waits for it. End the job when signal aborts.";
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const MAX_ERROR_CHARS = 500;
-
-/** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
-class StartTimeoutError extends TimeoutError {}
 
 /** What the candidates of one node share. */
 export interface CandidateContext {
@@ -51,6 +48,7 @@ export interface CandidateContext {
   readonly core: NodeCore;
   readonly deadlines: Deadlines;
   readonly log: LogLimiter;
+  readonly random: Random;
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
   isNeededInDrain(): boolean;
@@ -74,6 +72,7 @@ export class Candidate<T> implements Singleton {
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
   readonly #member: Process;
   readonly #leaving = new AbortController();
+  readonly #owner: CallbackOwner;
   readonly #loopDone: Promise<void>;
   #status: CandidateStatus;
   readonly #handover: JobHandover;
@@ -103,6 +102,7 @@ export class Candidate<T> implements Singleton {
     this.#handover = new JobHandover(node, core, name, {
       strict,
       expectsCandidate,
+      watch: (onChange) => context.directory.watch(name, onChange),
       others: () => this.#others(),
       updateStatus: (change) => this.#updateStatus(change),
     });
@@ -116,6 +116,9 @@ export class Candidate<T> implements Singleton {
     });
     joinOrExit(node, groupOf(name), this.#member, this.#status);
     core.processes.find(this.#member.pid)?.onEnd(() => this.#leaving.abort());
+    // All jobs of a family may fail at once.
+    const log = ofFamily === undefined ? core.logger : context.log;
+    this.#owner = { core, log, name, member: this.#member, leaving: this.#leaving.signal };
     this.#loopDone = this.#runLoop();
   }
 
@@ -180,7 +183,9 @@ export class Candidate<T> implements Singleton {
     await pause(clock, isOfFamily ? 0 : this.#rank() * RANK_DELAY_MS, signal);
     while (!signal.aborted) await this.#attempt(isOfFamily);
     // After a failed `start`, this candidate still has the state that it received.
-    if (this.#handover.hasState && !this.#member.signal.aborted) await this.#handover.awaitSuccessor();
+    if (this.#handover.hasState && !this.#member.signal.aborted)
+      await this.#handover.awaitSuccessor(this.leaving.aborted);
+    this.#handover.pop();
     await this.#messagesReturned;
     counts.singletons -= 1;
     this.#member.exit();
@@ -203,14 +208,11 @@ export class Candidate<T> implements Singleton {
         await untilAborted(signal);
       // These errors are how a wait for the name ends when this node leaves.
       if (signal.aborted && (error === signal.reason || error instanceof BusClosedError)) return;
-      const failure = role?.failure ?? { error };
-      // All jobs of a family may fail at once.
-      const log = isOfFamily ? this.#context.log : this.#core.logger;
-      log.warn(
-        { singleton: this.#name, ...failure },
-        role?.failure === undefined ? FAILED_WARNING : RUN_FAILED_WARNING,
-      );
-      await this.#backOff(failure.error);
+      const failure = role?.failure;
+      // `fail` has logged its error, and a `start` that rejects afterwards only reports the abort.
+      if (failure === undefined || (role?.hasStop === true && error !== failure.error))
+        this.#owner.log.warn({ singleton: this.#name, error }, FAILED_WARNING);
+      await this.#backOff(failure?.error ?? error);
     }
   }
 
@@ -225,7 +227,16 @@ export class Candidate<T> implements Singleton {
       available:
         this.#failures <= (this.#status.family === undefined ? 1 : LOCAL_ATTEMPTS) && !signal.aborted,
     });
-    await pause(clock, exponentialBackoff(BACKOFF_MS, this.#failures - 1), signal);
+    const delayMs = retryDelayMs(this.#failures, this.#context.random);
+    const retriesAtMs = monotonicNow(clock) + delayMs;
+    await pause(clock, Math.min(delayMs, BACKOFF_MS.first), signal);
+    // A node that leaves with the state cannot wait for the end of a long backoff.
+    while (!signal.aborted && monotonicNow(clock) < retriesAtMs && !this.#handover.isStateStranded)
+      await this.#context.directory.untilChange(
+        this.#name,
+        Math.ceil(retriesAtMs - monotonicNow(clock)),
+        signal,
+      );
     // A slow `start` may finish only on the last node that tries, so let the other nodes try first.
     const hasNotTried = ({ failed, hands, runs }: CandidateStatus): boolean =>
       failed === undefined && !runs && !hands;
@@ -240,9 +251,6 @@ export class Candidate<T> implements Singleton {
 
   /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
   async #acquireAndRun(role: SingletonRun<T>, stopping: AbortController): Promise<void> {
-    // Another node has the job now, so any handover state that this node still has is stale. Discard it.
-    if (this.#strict ? this.#others().some(({ meta }) => meta.runs) : this.holder !== undefined)
-      this.#handover.pop();
     const end = (): void => abortInEmptyContext(stopping);
     const { process } = role;
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
@@ -268,7 +276,7 @@ export class Candidate<T> implements Singleton {
       this.#leaving.signal.addEventListener("abort", leave, { once: true });
       await this.#runAndRelease(hold, stopping, role);
       if (role.failure !== undefined) throw role.failure.error;
-      await this.#handover.awaitSuccessor();
+      await this.#handover.awaitSuccessor(this.leaving.aborted);
     } finally {
       this.#leaving.signal.removeEventListener("abort", leave);
       end();
@@ -283,6 +291,8 @@ export class Candidate<T> implements Singleton {
     this.#updateStatus({ pid: role.process.pid, stops: false, ...(lease && { token: Number(lease.token) }) });
     lost.addEventListener("abort", onLost);
     stopping.signal.addEventListener("abort", () => {
+      if (role.failure !== undefined)
+        this.#owner.log.warn({ singleton: this.#name, ...role.failure }, RUN_FAILED_WARNING);
       this.#updateStatus({ runs: false, stops: true });
       this.#context.receiver.stopJob(role.process, this.#name, role.takeRouted());
       if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#context.receiver.awaitLateMessages();
@@ -301,7 +311,11 @@ export class Candidate<T> implements Singleton {
   async #run(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
     const { counts, drainDeadline } = this.#core;
     const { directory, log } = this.#context;
-    if (!(await this.#startJob(hold, stopping, role))) return;
+    const started = await this.#startJob(hold, stopping, role);
+    if (started === undefined) return;
+    let state = started.unusedState;
+    // Do not hand over after losing the name: the next holder may have started already.
+    const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
     this.#updateStatus({ failed: undefined, runs: !stopping.signal.aborted });
     this.#running = hold;
     counts.singletonsRunning += 1;
@@ -317,25 +331,31 @@ export class Candidate<T> implements Singleton {
         log.warn(details, "A singleton has lost its name, and stops on this node.");
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
       await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, role.idle);
-      // Do not hand over after losing the name: the next holder may have started already.
-      const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
       if (!canHandOver() && !role.hasCleanup) return;
       // A job that has lost its lease must end now. Others wait for their turn, which does not count as the time of `stop`.
       const { stopped } = await role.beginStop(hold.lease?.isHeld() === false ? undefined : this.#member);
-      const state = await this.#awaitCallback("stop", stopped, hold, () => true);
-      if (state !== undefined && canHandOver()) await this.#handover.offer(role.encodeResult(state));
+      const result = await awaitCallback(this.#owner, "stop", stopped, hold, () => true);
+      if (role.hasStop) state = result !== undefined && canHandOver() ? role.encodeResult(result) : undefined;
     } finally {
+      if (state !== undefined && canHandOver()) await this.#handover.offer(state);
       directory.stopping -= 1;
       this.#running = undefined;
       counts.singletonsRunning -= 1;
     }
   }
 
-  /** @returns false if the name was lost while fetching the handover state. @throws the error of `start` */
-  async #startJob(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<boolean> {
+  /**
+   * @returns undefined if the run ended before `start`. If it ended during `start`, `unusedState` is the state that it received
+   * @throws the error of `start`
+   */
+  async #startJob(
+    hold: HeldName,
+    stopping: AbortController,
+    role: SingletonRun<T>,
+  ): Promise<{ readonly unusedState: Value | undefined } | undefined> {
     const { signal } = stopping;
     const { lease, lost } = hold;
-    const state = await this.#handover.fetch();
+    const state = await this.#handover.fetch(lease?.token);
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
@@ -351,19 +371,20 @@ export class Candidate<T> implements Singleton {
           fail: role.fail,
         });
       });
-      if (started === undefined) return false;
+      if (started === undefined) return undefined;
       // If `start` is slow on every node, the last node that tries is allowed to finish.
       const mayGiveUp = (): boolean =>
         signal.aborted ||
         this.#status.family !== undefined ||
         this.#others().some(({ meta }) => meta?.failed === undefined);
-      await this.#awaitCallback("start", started, hold, mayGiveUp);
+      const work = abandonAfterFailure(this.#owner, started, role, signal);
+      await awaitCallback(this.#owner, "start", work, hold, mayGiveUp);
       hasStarted = true;
-      return true;
+      return { unusedState: signal.aborted ? state : undefined };
     } finally {
       if (!hasStarted) {
         abortInEmptyContext(stopping);
-        // A `start` that timed out may still succeed, and must then be stopped.
+        // A `start` that was abandoned may still succeed, and must then be stopped.
         started
           ?.then(
             () => role.stop(),
@@ -376,45 +397,6 @@ export class Candidate<T> implements Singleton {
         if (!lost.aborted) await this.#handover.offer(state);
       }
     }
-  }
-
-  /**
-   * Waits for `start` or `stop`. A callback that has not returned may still be doing the job, so it is abandoned only if the user
-   * has set a limit or this node leaves, and never while a strict singleton has its lease.
-   *
-   * @param mayGiveUp called each time the limit has passed
-   * @throws the callback's error; TimeoutError
-   */
-  async #awaitCallback<R>(
-    callback: "start" | "stop",
-    work: Promise<R>,
-    { lease }: HeldName,
-    mayGiveUp: () => boolean,
-  ): Promise<R> {
-    const { clock, drainDeadline, limits } = this.#core;
-    const beganAtMs = monotonicNow(clock);
-    const endOfWait = Promise.race([work, this.#member.exited]);
-    // In a drain, a `start` that hangs must leave time to pass on the handover state that it received.
-    const stage = callback === "start" ? "stopCallbacks" : "handover";
-    const isLimitSet = limits.singletonMs > 0;
-    const defaultMs = callback === "start" ? START_GRACE_MS : MAX_TIMER_MS;
-    const limitMs = isLimitSet ? limits.singletonMs : defaultMs;
-    if (!isLimitSet) await untilAborted(this.#leaving.signal, endOfWait);
-    while (!(await drainDeadline.wait(stage, limitMs, endOfWait))) {
-      const hasLimit = limitMs < MAX_TIMER_MS || drainDeadline.hasPassed(stage);
-      if (hasLimit && lease?.isHeld() !== true && mayGiveUp()) {
-        const Timeout = callback === "start" ? StartTimeoutError : TimeoutError;
-        const isOverLimit = isLimitSet && !drainDeadline.hasPassed(stage);
-        throw new Timeout(
-          `${callback} of the singleton ${quote(this.#name)}`,
-          isOverLimit ? limitMs : Math.round(monotonicNow(clock) - beganAtMs),
-          [],
-          isOverLimit ? OVER_LIMIT_HINT : LEAVING_HINT,
-        );
-      }
-      if (drainDeadline.hasPassed(stage)) break;
-    }
-    return Promise.race([work, this.#member.exited.then(() => Promise.reject(new BusClosedError()))]);
   }
 
   #updateStatus(change: Partial<CandidateStatus>): void {

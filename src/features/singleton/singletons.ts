@@ -41,6 +41,7 @@ export class Singletons {
     messaging.senders.useJobs(directory);
     this.#context = {
       ...{ node, core, deadlines, directory, isNeededInDrain },
+      random: core.random.fork("singletons"),
       receiver: messaging.receiver,
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {

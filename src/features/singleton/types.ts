@@ -20,7 +20,9 @@ export interface Role<T> {
 export interface SingletonRole<T> extends Role<T> {
   /**
    * Ends this run, for example because its connection has closed: `signal` aborts, `stop` runs, the error is logged, and the job starts
-   * again. That takes a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
+   * again. That takes about a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
+   *
+   * A `start` that has not returned 10 s later is abandoned, and its `handed` goes to the next run.
    */
   readonly fail: (error?: unknown) => void;
 }
@@ -76,6 +78,13 @@ export interface Singleton {
  * unless `start` has failed on all others. If an abandoned `start` succeeds later, its `stop` runs.
  */
 export type Started<T> = StartResult<T> | Promise<StartResult<T>>;
+
+/** Also accepts a named function that returns nothing. `Started` has no `void`, so that code can inspect such a result. */
+export type StartedOrVoid<T> = OrVoid<StartResult<T>>;
+
+/** A result or nothing, at once or as a promise. */
+// biome-ignore lint/suspicious/noConfusingVoidType: a function without `return` has this type
+export type OrVoid<R> = R | void | Promise<R | void>;
 
 /** A function is short for `{ stop }`, but is also called when the name is lost or the node stops. */
 type StartResult<T> = Running<T> | (() => T | Promise<T>) | undefined;

@@ -19,6 +19,7 @@ import {
 import type { Mutant } from "./mutant.ts";
 
 const SINGLETON = "src/features/singleton/singleton.ts";
+const CALLBACK_WAITS = "src/features/singleton/callback-waits.ts";
 const FAILOVER_CONDITION = "lease?.isHeld() !== true && mayGiveUp()";
 
 function defineMutant(
@@ -114,7 +115,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "singletons: a strict singleton fails over while its callback hangs",
     [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     650,
-    SINGLETON,
+    CALLBACK_WAITS,
     FAILOVER_CONDITION,
     "mayGiveUp()",
   ),
@@ -122,7 +123,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "singletons: an available singleton waits forever for a hanging callback",
     [INVARIANT_HANGING_SINGLETON_FAILS_OVER],
     680,
-    SINGLETON,
+    CALLBACK_WAITS,
     FAILOVER_CONDITION,
     "false",
   ),

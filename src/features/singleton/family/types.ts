@@ -1,6 +1,6 @@
 import type { Protocol } from "../../../node/handles/definitions.ts";
 import type { HandlerContext, WaitingOptions } from "../../../runtime/types.ts";
-import type { SingletonOptions, SingletonRole } from "../types.ts";
+import type { OrVoid, SingletonOptions, SingletonRole } from "../types.ts";
 
 /** The argument of the `start` function of `node.singletons`. */
 export interface KeyedRole<T> extends SingletonRole<T> {
@@ -55,6 +55,9 @@ export interface SingletonFamily extends AsyncDisposable {
 
 /** Like `Started`, with a `handle` that takes the messages of a `defineNames` definition. */
 export type StartedFor<P extends Protocol, T> = ResultFor<P, T> | Promise<ResultFor<P, T>>;
+
+/** Like `StartedOrVoid`, for `StartedFor`. */
+export type StartedForOrVoid<P extends Protocol, T> = OrVoid<ResultFor<P, T>>;
 
 type ResultFor<P extends Protocol, T> =
   | {

@@ -1,0 +1,172 @@
+import { describe, expect, expectTypeOf, test } from "vitest";
+import { type ClusterNode, defineNames, type SingletonRole, type Started } from "../../../../src/index.ts";
+import { type SimulateOptions, type Simulation, simulate } from "../../../../src/testing.ts";
+
+type Start = (role: SingletonRole<string>) => Started<string>;
+type Workload = (sim: Simulation, nodes: [ClusterNode, ClusterNode], warnings: string[]) => Promise<void>;
+
+async function run(workload: Workload, options: Partial<SimulateOptions> = {}) {
+  const warnings: string[] = [];
+  const warn = (_details: object, message: string) => void warnings.push(message);
+  await simulate({
+    seed: "1",
+    nodes: 1,
+    options: { logger: { debug() {}, info() {}, warn, error: warn } },
+    ...options,
+    workload: (sim) => workload(sim, [...sim.nodes] as [ClusterNode, ClusterNode], warnings),
+  });
+}
+
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+
+function refuse(): never {
+  throw new Error("refused");
+}
+
+/** A job whose first run fails with the state "first", and whose second run is `second`. */
+function restarting(second: Start) {
+  const handed: (string | undefined)[] = [];
+  const start: Start = (role) => {
+    if (handed.push(role.handed) > 2) return undefined;
+    role.fail("closed");
+    return handed.length === 1 ? { stop: () => "first" } : second(role);
+  };
+  return { handed, start };
+}
+
+describe.each([false, true])("with strict: %s", (strict) => {
+  test.each([
+    ["awaited", 9_000, "second"],
+    ["abandoned", 15_000, "first"],
+  ])("J9: after fail(), start is %s if it takes %i ms", (outcome, ms, state) =>
+    run(async (sim, [node], warnings) => {
+      let stops = 0;
+      const { handed, start } = restarting(async () => {
+        await sleep(ms);
+        return {
+          stop: () => {
+            stops += 1;
+            return "second";
+          },
+        };
+      });
+      node.singleton("job", start, { strict });
+      await sim.eventually(() => handed.length === 2);
+      expect(warnings.filter((text) => text.includes("has called fail()"))).toHaveLength(2);
+      await sim.sleep(16_000);
+      expect([handed, stops]).toEqual([[undefined, "first", state], 1]);
+      expect(warnings.some((text) => text.includes("abandoned"))).toBe(outcome === "abandoned");
+    }),
+  );
+
+  test("S3: a drain hands over to a node in a long backoff", { tags: "slow" }, () =>
+    run(
+      async (sim, [a, b]) => {
+        const handed: unknown[] = [];
+        b.singleton("job", (role) => (handed.push(role.handed) <= 6 ? refuse() : undefined), { strict });
+        await sim.eventually(() => handed.length === 6);
+        await a.singleton("job", () => ({ stop: () => "state" }), { strict }).ready();
+        await a.drain();
+        await sim.eventually(() => handed.length === 7);
+        expect(handed[6]).toBe("state");
+      },
+      { nodes: 2 },
+    ),
+  );
+
+  test("a job that fails slowly leaves its node", { tags: "slow" }, () =>
+    run(
+      async (sim, [a, b]) => {
+        await a.singleton("job", ({ fail }) => void setTimeout(fail, 11_000), { strict }).ready();
+        const healthy = b.singleton("job", () => {}, { strict });
+        await sim.sleep(15_000);
+        expect(healthy.runsHere).toBe(true);
+      },
+      { nodes: 2 },
+    ),
+  );
+
+  test("states survive failed starts on a slow network", { tags: "slow" }, () =>
+    run(
+      async (sim, nodes) => {
+        const keys = [..."abcdefgh"];
+        const roles: SingletonRole<string>[] = [];
+        let isUp = true;
+        const start: Start = async (role) => {
+          await sleep(Math.random() * 1_000);
+          if (!isUp) refuse();
+          roles.push(role);
+          return { stop: () => "state" };
+        };
+        for (const node of nodes) for (const key of keys) node.singleton(key, start, { strict });
+        await sim.sleep(15_000);
+        isUp = false;
+        for (const { fail } of roles.splice(0)) fail("closed");
+        await sim.sleep(12_000);
+        isUp = true;
+        await sim.eventually(() => roles.length === keys.length);
+        expect(roles.map(({ handed }) => handed)).toEqual(keys.map(() => "state"));
+      },
+      { nodes: 2, delayMs: [100, 300] },
+    ),
+  );
+});
+
+test.each<[string, Start]>([
+  ["nothing", () => undefined],
+  ["a stop that throws", () => refuse],
+])("a failed start that returns %s passes its state on", (_, second) =>
+  run(async (sim, [node]) => {
+    const { handed, start } = restarting(second);
+    node.singleton("job", start);
+    await sim.sleep(4_000);
+    expect(handed).toEqual([undefined, "first", "first"]);
+  }),
+);
+
+test("states that queue on a slow link all arrive", { tags: "slow" }, () =>
+  run(
+    async (sim, [a, b]) => {
+      const names = [..."abcdefghijklmnopqrstuvwxyz"];
+      const lengths: unknown[] = [];
+      const jobs = names.map((name) => a.singleton(name, () => () => "x".repeat(20_000)));
+      await sim.sleep(2_000);
+      for (const name of names) b.singleton<string>(name, ({ handed }) => void lengths.push(handed?.length));
+      await sim.sleep(2_000);
+      await Promise.all(jobs.map((job) => job.leave()));
+      await sim.eventually(() => lengths.length === names.length);
+      expect(lengths).toEqual(names.map(() => 20_000));
+    },
+    { nodes: 2, delayMs: [1, 2], bytesPerSecond: 64_000 },
+  ),
+);
+
+test("jobs that fail together retry at different times within the backoff", () =>
+  run(async (sim, [node]) => {
+    const delays: number[] = [];
+    for (const name of "abcdefgh") {
+      let failedAtMs: number | undefined;
+      node.singleton(name, () => {
+        if (failedAtMs !== undefined) return void delays.push(Date.now() - failedAtMs);
+        failedAtMs = Date.now();
+        return refuse();
+      });
+    }
+    await sim.sleep(2_000);
+    expect(delays.filter((ms) => ms >= 750 && ms <= 1_010)).toHaveLength(8);
+    expect(Math.max(...delays) - Math.min(...delays)).toBeGreaterThan(50);
+  }));
+
+test("a named function that returns nothing compiles as start", () =>
+  run(async (_sim, [node], warnings) => {
+    async function start() {}
+    function startAtOnce() {}
+    await node.singleton("a", start).ready();
+    node.singleton<number>("b", startAtOnce);
+    node.singletons("c", start, { keys: [] });
+    node.singletons(defineNames("d"), start, { keys: [] });
+    const stateOf = <T>(_start: Parameters<typeof node.singleton<T>>[1]): T[] => [];
+    expectTypeOf(stateOf(async () => ({ stop: async () => 1 }))).toEqualTypeOf<number[]>();
+    expectTypeOf(stateOf(() => () => "state")).toEqualTypeOf<string[]>();
+    expect(warnings).toEqual([]);
+  }));

@@ -19,6 +19,8 @@ const ANNOUNCE = { strict: { minMs: 2_000, roundTrips: 2 }, plain: { minMs: 500,
  * expected, the wait is repeated: until the drain's deadline, or outside a drain for `limits.drainMs`.
  */
 const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
+/** Without another candidate, how often it checks that one is still expected: its key may have been removed. */
+const RECHECK_LIST_MS = 100;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const FETCH_STATE_MS = 5_000;
 /** It waits this much longer for a state that has been announced, because the sender keeps no copy of it. */
@@ -105,7 +107,8 @@ export class JobHandover {
       let waits = this.#group.others().length > 0 || this.#group.expectsCandidate();
       waits && this.#offer !== undefined;
     ) {
-      await waitAtMost(clock, roundTrips.waitMs(AWAIT_SUCCESSOR), this.#offer.given.promise);
+      const waitMs = this.#group.others().length > 0 ? roundTrips.waitMs(AWAIT_SUCCESSOR) : RECHECK_LIST_MS;
+      await waitAtMost(clock, waitMs, this.#offer.given.promise);
       const others = this.#group.others();
       waits =
         monotonicNow(clock) < (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) &&

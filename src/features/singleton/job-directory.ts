@@ -75,8 +75,12 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   #viewOfListed(name: string, isStrict: boolean): JobView | undefined {
-    for (const lists of this.families) if (lists(name, isStrict)) return UNPLACED;
-    return undefined;
+    return this.isListed(name, isStrict) ? UNPLACED : undefined;
+  }
+
+  isListed(name: string, isStrict: boolean): boolean {
+    for (const lists of this.families) if (lists(name, isStrict)) return true;
+    return false;
   }
 
   candidatesOf(name: string): readonly Member<CandidateStatus>[] {

@@ -101,7 +101,8 @@ export class Candidate<T> implements Singleton {
     this.#failures = ofFamily?.failures ?? 0;
     this.#handover = new JobHandover(node, core, name, {
       strict,
-      expectsCandidate,
+      // On a slow network, two candidates may each be released in favour of the other. The planner then adds a third.
+      expectsCandidate: () => expectsCandidate() || context.directory.isListed(name, strict),
       watch: (onChange) => context.directory.watch(name, onChange),
       others: () => this.#others(),
       updateStatus: (change) => this.#updateStatus(change),

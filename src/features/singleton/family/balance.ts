@@ -74,10 +74,9 @@ export class JobBalance {
       ({ host }) =>
         Math.max(this.#steadyAtMs.get(host) ?? Number.POSITIVE_INFINITY, host.avoidUntilMs) <= nowMs,
     );
-    // A host that runs jobs again has recovered, or the cause was not the host.
-    return steady.filter(
-      ({ host, settled }) => host.quarantinedUntilMs <= nowMs || settled > host.failedAtMs.size,
-    );
+    const average = steady.reduce((sum, { all }) => sum + all, 0) / steady.length;
+    // A host in quarantine may still give jobs away.
+    return steady.filter(({ all, host }) => host.quarantinedUntilMs <= nowMs || all > average);
   }
 }
 

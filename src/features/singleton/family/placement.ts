@@ -2,12 +2,19 @@ import { exponentialBackoff } from "../../../kernel/random.ts";
 import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "../backoff.ts";
 import { JobBalance } from "./balance.ts";
 import { type HostView, PlannedHost } from "./planned-host.ts";
+import {
+  type CandidateView,
+  holds,
+  MOVE_MS,
+  newUnsettled,
+  RELAPSE_MS,
+  track,
+  type Unsettled,
+} from "./planned-job.ts";
 
 /** While a job is not settled, the plan is reviewed this often, and an order that had no effect is repeated this often. */
 const REVIEW_MS = 250;
 const REPEAT_MS = 1_000;
-/** A move for balance that takes longer no longer holds up the next one. */
-const MOVE_MS = 30_000;
 /**
  * At most this many jobs are between two hosts, so that calls do not wait for all jobs of a draining node to start. A job counts for a
  * limited time, because its `stop` or `start` may be slow without using the CPU.
@@ -15,20 +22,6 @@ const MOVE_MS = 30_000;
 const HANDOVERS = { max: 32, countsForMs: 1_000 } as const;
 /** For this long after a move for balance, a failure of the job counts against its new host. */
 const PROBATION_MS = 2 * MOVE_MS;
-/** A job that fails twice on one host within this time moves, even if it ran for long enough to reset its backoff. */
-const RELAPSE_MS = 180_000;
-
-export interface CandidateView {
-  readonly host: string;
-  readonly phase: "waiting" | "starting" | "running" | "stopping" | "failed" | "leaving";
-  /** How often the job has failed in a row, on any host. */
-  readonly failures: number;
-  /** True if it offers a handover state. */
-  readonly hands?: boolean;
-  /** True if it only keeps that state, and takes up no room. Its phase is `leaving`. */
-  readonly keeps?: boolean;
-}
-
 /**
  * `add` makes the host a candidate. `release` withdraws it in favour of another candidate, and `remove` for good. `keep` has the host
  * take over the state of a key that has no room.
@@ -46,28 +39,6 @@ interface PlacementOptions {
   readonly concurrentMoves?: number;
   /** Returns the key's candidates on the current hosts. */
   candidatesOf(key: string): readonly CandidateView[];
-}
-
-/** A key that does not simply run on its owner yet. */
-interface Unsettled {
-  sinceMs: number;
-  /** Set during a move for balance, or after a relapse. */
-  movesFrom?: PlannedHost | undefined;
-  /** The host whose `add` is not confirmed yet. */
-  adding?: string | undefined;
-  /** The same for `keep`. */
-  keeping?: string | undefined;
-  readonly orderedAtMs: Map<string, number>;
-  releasedAtMs?: number;
-  failures: number;
-  failedAtMs: number;
-  failedOn: readonly PlannedHost[];
-  /** Set while the owner's candidate backs off. A relapse is a failure within `RELAPSE_MS` of the previous one on that host. */
-  failure?: "first" | "relapse" | undefined;
-  hasRelapsed?: boolean;
-  runsSinceMs?: number | undefined;
-  /** True if the key does not count as load, because it keeps failing or its `start` hangs. */
-  isStuck: boolean;
 }
 
 /**
@@ -313,9 +284,11 @@ export class JobPlacement {
 
   /** Returns the host with the fewest jobs. Of equals it takes the youngest, which a rolling deploy will not replace next. */
   #choose(key: string, failedOn: readonly PlannedHost[], nowMs: number): PlannedHost | undefined {
+    // When jobs fail everywhere, they must not pile up on the last host that is not in quarantine.
+    const isAvoided = (host: PlannedHost): boolean =>
+      host.avoidUntilMs > nowMs || (failedOn.length === 0 && host.quarantinedUntilMs > nowMs);
     const costOf = (host: PlannedHost): number =>
-      (2 * (failedOn.indexOf(host) + 1) + Number(host.avoidUntilMs > nowMs)) * (this.#owners.size + 1) +
-      host.keys.size;
+      (2 * (failedOn.indexOf(host) + 1) + Number(isAvoided(host))) * (this.#owners.size + 1) + host.keys.size;
     let best: PlannedHost | undefined;
     for (const host of this.#hosts.values())
       if (
@@ -380,41 +353,4 @@ export class JobPlacement {
     if (kind === "keep") job.keeping = host;
     this.#orders.push({ kind, host, key, failures: job.failures });
   }
-}
-
-/** Records how the job fares on its owner. */
-function track(
-  key: string,
-  job: Unsettled,
-  owner: PlannedHost,
-  own: CandidateView | undefined,
-  nowMs: number,
-): void {
-  job.runsSinceMs = own?.phase === "running" ? (job.runsSinceMs ?? nowMs) : undefined;
-  if (own?.phase !== "failed") job.failure = undefined;
-  else if (job.failure === undefined || own.failures !== job.failures) {
-    const previousMs = owner.failedAtMs.get(key) ?? Number.NEGATIVE_INFINITY;
-    job.failure = nowMs - previousMs < RELAPSE_MS ? "relapse" : "first";
-    owner.failedAtMs.set(key, nowMs);
-    job.failures = own.failures;
-    job.failedAtMs = nowMs;
-  }
-  const isOverdue = nowMs - job.sinceMs >= MOVE_MS;
-  job.isStuck = job.failures >= LOCAL_ATTEMPTS || (own?.phase === "starting" && isOverdue);
-  if (own?.phase === "running" || job.isStuck || isOverdue) job.movesFrom = undefined;
-  if (!owner.arrivals.has(key)) return;
-  if (job.failures >= LOCAL_ATTEMPTS) owner.avoid(nowMs);
-  else if (job.isStuck || own?.phase === "failed") {
-    // No further job follows until this one has been retried, or its `start` has returned.
-    owner.avoidUntilMs = Math.max(owner.avoidUntilMs, nowMs + 2 * REPEAT_MS);
-    owner.arrivedAtMs = nowMs;
-  }
-}
-
-function newUnsettled(sinceMs: number): Unsettled {
-  return { sinceMs, orderedAtMs: new Map(), failures: 0, failedAtMs: 0, failedOn: [], isStuck: false };
-}
-
-function holds({ phase }: CandidateView): boolean {
-  return phase === "starting" || phase === "running";
 }

@@ -10,8 +10,9 @@ import type { CandidateContext } from "../singleton.ts";
 import type { CandidateStatus } from "../singleton-group.ts";
 import { batchOf, type HostRequest, type HostStatus, hostsOf } from "./family-group.ts";
 import type { FamilySettings } from "./options.ts";
-import { type CandidateView, JobPlacement, type Order } from "./placement.ts";
+import { JobPlacement, type Order } from "./placement.ts";
 import type { HostView } from "./planned-host.ts";
+import type { CandidateView } from "./planned-job.ts";
 import type { SharedKeys } from "./shared-keys.ts";
 
 /** A step visits all unsettled keys. Waiting this long for each before the next step keeps the planner's share of the CPU small. */

@@ -212,6 +212,24 @@ describe.each([false, true])("singletons with strict: %s", (strict) => {
       expect(feeds.runs.at(-1)?.signal.aborted).toBe(false);
     }));
 
+  test("maxJobsPerNode: keys wait for room, and a deploy keeps all states", { tags: "slow" }, () =>
+    run(async (sim, [a, b, c]) => {
+      const feeds = new Feeds({ strict, keys: keysUpTo(4), maxJobsPerNode: 2, replace: true });
+      expect([...(await feeds.joinAll([a])).failed.keys()]).toEqual(["k2", "k3"]);
+      await expect(a.call(to("k2"), 1)).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
+      await feeds.joinAll([a]);
+      expect(feeds.runs.map(({ handed }) => handed)).toEqual([undefined, undefined, 0, 0]);
+      expect((await feeds.joinAll([b])).failed.size).toBe(0);
+      const beganAtMs = Date.now();
+      await a.drain();
+      expect(Date.now() - beganAtMs).toBeLessThan(3_000);
+      await feeds.joinAll([c]);
+      await b.drain();
+      await feeds.joinAll([await sim.start("d")]);
+      expect(feeds.runs.slice(6).map(({ handed }) => handed)).toEqual([0, 0, 0, 0]);
+    }),
+  );
+
   test("replace restarts this node's jobs with their states", () =>
     run(async (_, nodes) => {
       const feeds = new Feeds({ strict, replace: true });
@@ -244,6 +262,66 @@ test("J6: a drain stops only some of many jobs at a time", { tags: "slow" }, () 
     await a.drain();
     expect(fewest).toBe(100 - 32);
   }),
+);
+
+test("maxJobsPerNode: a kept state survives the drain of its keeper", { tags: "slow" }, () =>
+  run(async (sim, [a, b, c]) => {
+    const feeds = new Feeds({ keys: keysUpTo(3), maxJobsPerNode: 1 });
+    await feeds.joinAll([a, b, c]);
+    for (const node of [a, c]) await node.drain();
+    await feeds.joinAll([await sim.start("d"), await sim.start("e")]);
+    expect(feeds.runs.slice(3).map(({ handed }) => handed)).toEqual([0, 0]);
+  }),
+);
+
+test("maxJobsPerNode: a failing job is retried in a full cluster", () =>
+  run(
+    async (sim, [a]) => {
+      const feeds = new Feeds({ maxJobsPerNode: 1 });
+      let tries = 0;
+      feeds.breaks = () => ++tries < 4;
+      await feeds.joinAll([a]);
+      await sim.sleep(9_000);
+      expect(feeds.runs.map(({ key }) => key)).toEqual(["k0"]);
+    },
+    { nodes: 1 },
+  ));
+
+test("J6: stops that take most of the deadline hand their states over", { tags: "slow" }, () =>
+  run(
+    async (sim, [a, b]) => {
+      let states = 0;
+      const start = ({ handed = 0 }: KeyedRole<number>) => {
+        states += handed;
+        return { stop: () => sim.sleep(7_500).then(() => 1) };
+      };
+      for (const node of [a, b]) await node.singletons("feed", start, { keys: keysUpTo(70) }).refresh();
+      await a.drain({ deadlineMs: 9_000 });
+      await sim.sleep(500);
+      expect(states).toBe(70);
+    },
+    { nodes: 2 },
+  ),
+);
+
+test.for([
+  [30_000, [4, 0]],
+  [120_000, [4, 0]],
+  [200_000, [2, 2]],
+] as const)(
+  "J8: jobs that fail on one node every %i ms end up as %j",
+  { tags: "slow" },
+  ([everyMs, counts]) =>
+    run(
+      async (sim, [a, b]) => {
+        const feeds = new Feeds({ keys: keysUpTo(4) });
+        await feeds.joinAll([a, b]);
+        setInterval(() => feeds.runs.map(({ fail, node }) => node === b.name && fail()), everyMs);
+        await sim.sleep(450_000);
+        expect([feeds.counts([a, b]), feeds.runs.length]).toEqual([counts, 8]);
+      },
+      { nodes: 2 },
+    ),
 );
 
 test("J6: a short drain hands its states over although the planner hangs", () =>

@@ -1,11 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import {
-  type CandidateView,
-  JobPlacement,
-  type Order,
-} from "../../../../../src/features/singleton/family/placement.ts";
+import { JobPlacement, type Order } from "../../../../../src/features/singleton/family/placement.ts";
 import type { HostView } from "../../../../../src/features/singleton/family/planned-host.ts";
+import type { CandidateView } from "../../../../../src/features/singleton/family/planned-job.ts";
 
 const REBALANCE_AFTER_MS = 30_000;
 const MAX_STEPS = 1_000;
@@ -21,15 +18,21 @@ class Model {
   keys = new Set<string>();
   /** The keys whose `start` never returns. */
   readonly hanging = new Set<string>();
+  readonly limits = new Map<string, number>();
   visits = 0;
   #placement: JobPlacement | undefined;
   #nowMs = 0;
   #nextId = 0;
-  readonly #options: { strict: boolean; rebalanceAfterMs: number };
+  readonly #options: { strict: boolean; rebalanceAfterMs: number; concurrentMoves: number };
 
   /** @param counts how many jobs each host runs already */
-  constructor(counts: readonly number[], rebalanceAfterMs = REBALANCE_AFTER_MS, strict = false) {
-    this.#options = { strict, rebalanceAfterMs };
+  constructor(
+    counts: readonly number[],
+    rebalanceAfterMs = REBALANCE_AFTER_MS,
+    strict = false,
+    concurrentMoves = 1,
+  ) {
+    this.#options = { strict, rebalanceAfterMs, concurrentMoves };
     for (const count of counts) {
       const host = this.addHost();
       for (let index = 0; index < count; index += 1) this.candidates.set(this.addKey(), [host]);
@@ -70,7 +73,12 @@ class Model {
   step(losesOrders = false): number {
     this.#placement ??= new JobPlacement({ ...this.#options, candidatesOf: (key) => this.#viewsOf(key) });
     const placement = this.#placement;
-    const views = Array.from(this.hosts, ([id, state]) => ({ id, node: id, state }));
+    const views = Array.from(this.hosts, ([id, state]) => ({
+      id,
+      node: id,
+      state,
+      maxJobs: this.limits.get(id),
+    }));
     placement.setKeys(new Set(this.keys), this.#nowMs);
     if (placement.setHosts(views, this.#nowMs))
       for (const key of this.candidates.keys()) placement.touch(key, this.#nowMs);
@@ -93,6 +101,11 @@ class Model {
       this.#nowMs = dueAtMs;
     }
     throw new Error("The plan never settles.");
+  }
+
+  wait(ms: number): void {
+    const endsAtMs = this.#nowMs + ms;
+    this.run(ms).#nowMs = endsAtMs;
   }
 
   #obey(order: Order): void {
@@ -185,6 +198,33 @@ test("a start that hangs does not keep the other jobs from being balanced", () =
     }),
     { numRuns: 20 },
   ));
+
+test("concurrentMoves limits each host's moves, and adds none", () => {
+  const model = new Model([30, 11, 0, 0], 0, false, 4);
+  model.step();
+  expect(model.addedKeys).toHaveLength(5);
+  expect(model.run().counts).toEqual([11, 10, 10, 10]);
+  expect(model.addedKeys).toHaveLength(20);
+});
+
+test("hosts with different limits are balanced, and waiting keys cost no steps", () => {
+  const model = new Model([20, 0, 0]);
+  model.limits.set("h0", 20).set("h21", 2).set("h22", 10);
+  expect(model.run().counts).toEqual([9, 2, 9]);
+  for (let index = 0; index < 20; index += 1) model.addKey();
+  expect([model.run().counts, model.step()]).toEqual([[20, 2, 10], Number.POSITIVE_INFINITY]);
+});
+
+test.each([0, 20_000])("a crash loop with pauses of %i ms does not block the balance", (downMs) => {
+  const model = new Model([12, 0, 0]);
+  for (let round = 0; round < 6; round += 1) {
+    const id = model.addHost();
+    model.wait(20_000);
+    model.hosts.delete(id);
+    model.wait(downMs);
+  }
+  expect([model.counts, model.addedKeys.length]).toEqual([[4, 4, 4], 8]);
+});
 
 const EVENTS = {
   join: (model) => model.addHost(),

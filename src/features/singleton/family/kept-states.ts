@@ -1,5 +1,6 @@
 import type { Pid } from "../../../kernel/ids.ts";
 import { asInternal } from "../../../kernel/internal-symbols.ts";
+import { nextMicrotask } from "../../../kernel/time/clock.ts";
 import { checkSpawnOptions } from "../../../node/arguments.ts";
 import { spawnProcess } from "../../../node/core.ts";
 import type { Process } from "../../../runtime/types.ts";
@@ -54,33 +55,28 @@ export class KeptStates {
     const handover = new JobHandover(node, core, name, {
       strict,
       others,
+      watch: (onChange) => directory.watch(name, onChange),
       expectsCandidate: () => false,
       updateStatus: (change) => {
         status = { ...status, ...change };
         publishStatus(this.#context, groupOf(name), member, status);
+        // The state has been fetched, or is stale. The member stays until a reply with it has been sent.
+        if (!status.hands) nextMicrotask(() => void handover.awaitSuccessor(true).then(() => member.exit()));
       },
     });
-    const give = (): unknown => {
-      const state = handover.give();
-      if (state !== undefined) void handover.awaitSuccessor().then(() => member.exit());
-      return state;
-    };
+    const give = (): unknown => handover.give();
     const member = spawnProcess(core, {
       ...checkSpawnOptions(give, asInternal({ onNotice() {} }), core.limits.mailbox),
       describe: "internal",
     });
     joinOrExit(node, groupOf(name), member, status);
     this.#members.set(key, member);
-    // After a split, the job may run without having fetched this state, which is then stale.
-    const endWatch = directory.watch(name, () => {
-      if (others().some(({ meta }) => meta.runs && !meta.leaves)) queueMicrotask(() => member.exit());
-    });
     member.onEnd(() => {
-      endWatch();
+      handover.pop();
       this.#members.delete(key);
     });
     const state = await handover.fetch();
     if (state === undefined) member.exit();
-    else await handover.offer(state);
+    else if (member.alive) await handover.offer(state);
   }
 }

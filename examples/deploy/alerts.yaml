@@ -117,3 +117,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops messages, because mailboxes are full."
           description: Make the handlers faster, raise their concurrency, or send less.
+
+      # A job that fails after a while runs at most scrapes. The second line catches a family whose jobs do so again and again.
+      - alert: RollcallJobsFailing
+        expr: |
+          sum by (job, family) (max_over_time(rollcall_singletons_failing[3m])) > 0
+            or sum by (job, family) (increase(rollcall_singleton_restarts_total[5m])) > sum by (job, family) (rollcall_singletons_running)
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Singletons keep failing (family: {{ or $labels.family \"none\" }})."
+          description: The nodes log each error. Run rollcall doctor, which checks the singletons.
+
+      - alert: RollcallJobsWaiting
+        expr: sum by (job, family) (rollcall_singletons_waiting) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} singletons do not start (family: {{ or $labels.family \"none\" }})."
+          description: Add nodes or raise maxJobsPerNode. Otherwise look for a start that hangs.

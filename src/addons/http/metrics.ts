@@ -1,4 +1,5 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
+import { type JobStats, jobStatsOf } from "../../kernel/telemetry/job-stats.ts";
 import { withoutPollution } from "../../kernel/validation/strict-object.ts";
 import { addCallMetrics } from "./call-metrics.ts";
 import type { ServiceParts } from "./context.ts";
@@ -37,6 +38,7 @@ export function createMetrics(
   addTraffic(parts, gauge, counter);
   addLeases(parts, gauge, counter);
   addObjects(parts, gauge, counter);
+  addSingletons(parts, gauge, counter);
   addCallMetrics(registry, () => parts.node.stats());
   addHttp(parts, webSockets, gauge, counter);
   return registry;
@@ -249,6 +251,32 @@ function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric
     "object_starts_refused",
     "Starts of objects that failed or were refused",
     () => node.stats().objects.refusedStarts,
+  );
+}
+
+function addSingletons({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  const byFamily =
+    (field: keyof JobStats): Collect =>
+    () =>
+      Array.from(jobStatsOf(node), ([family, stats]) => [{ family }, stats[field]]);
+  gauge("singletons_running", "Jobs that run on this node", byFamily("running"), "family");
+  gauge(
+    "singletons_failing",
+    "Jobs that have failed, and do not run again yet",
+    byFamily("failing"),
+    "family",
+  );
+  gauge(
+    "singletons_waiting",
+    "Other jobs that wait for room or for their start",
+    byFamily("waiting"),
+    "family",
+  );
+  counter(
+    "singleton_restarts",
+    "Failures of jobs, each followed by a restart",
+    byFamily("restarts"),
+    "family",
   );
 }
 

@@ -7,6 +7,7 @@ import { asInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { Random } from "../../kernel/random.ts";
+import type { JobState } from "../../kernel/telemetry/job-stats.ts";
 import { monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Value } from "../../kernel/values/value.ts";
@@ -51,6 +52,8 @@ export interface CandidateContext {
   readonly random: Random;
   readonly directory: SingletonDirectory;
   readonly receiver: RouteReceiver;
+  /** By family, and under `""` for single singletons. */
+  readonly restarts: Map<string, number>;
   isNeededInDrain(): boolean;
   /** Resolves for a few callers at a time, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
   nextTurn(): Promise<void>;
@@ -129,6 +132,18 @@ export class Candidate<T> implements Singleton {
 
   get takesCalls(): boolean {
     return this.runsHere && this.#status.runs;
+  }
+
+  /** Undefined if another candidate has the job, or is about to. */
+  get state(): JobState | undefined {
+    const { family, pid, stops } = this.#status;
+    if (this.takesCalls) return "running";
+    const others = pid === undefined ? this.#others() : [];
+    if (this.leaving.aborted || others.some(({ meta }) => meta.runs || meta.pid !== undefined))
+      return undefined;
+    // All nodes are candidates for a single singleton, and only one may count it.
+    if (family === undefined && others.some((other) => other.pid < this.#member.pid)) return undefined;
+    return this.#failures > 0 || (stops === true && pid !== undefined) ? "failing" : "waiting";
   }
 
   get leaving(): AbortSignal {
@@ -220,6 +235,8 @@ export class Candidate<T> implements Singleton {
   async #backOff(error: unknown): Promise<void> {
     const { clock } = this.#core;
     const { signal } = this.#leaving;
+    const { family = "" } = this.#status;
+    this.#context.restarts.set(family, (this.#context.restarts.get(family) ?? 0) + 1);
     this.#failures += 1;
     this.#updateStatus({
       failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),

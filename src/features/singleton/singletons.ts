@@ -1,6 +1,7 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
+import type { JobState, JobStats } from "../../kernel/telemetry/job-stats.ts";
 import { checkBoolean } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
@@ -21,14 +22,15 @@ const LINES_PER_MINUTE = 20;
 /** This many jobs begin to leave together. One by one, a busy node would need a turn of the event loop and a frame for each. */
 const JOBS_PER_TURN = 8;
 
-type AnyCandidate = Pick<Candidate<unknown>, "leave" | "takesCalls">;
+type AnyCandidate = Pick<Candidate<unknown>, "leave" | "state" | "takesCalls">;
+type AnyFamily = SingletonFamily & Pick<FamilyHost<unknown>, "addCounts">;
 
 /** The entry point for singletons on one node. */
 export class Singletons {
   readonly #context: CandidateContext;
   /** The candidates that have not begun to leave, by name, each with its `start`. */
   readonly #candidates = new Map<string, Map<AnyCandidate, object>>();
-  readonly #families = new Map<SingletonFamily, { readonly family: string; readonly start: object }>();
+  readonly #families = new Map<AnyFamily, { readonly family: string; readonly start: object }>();
   readonly #jobSlots = new JobSlots();
   readonly #parts: NodeParts;
   #turns = 0;
@@ -43,6 +45,7 @@ export class Singletons {
       ...{ node, core, deadlines, directory, isNeededInDrain },
       random: core.random.fork("singletons"),
       receiver: messaging.receiver,
+      restarts: new Map(),
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {
         if (this.#turns++ % JOBS_PER_TURN === 0)
@@ -94,13 +97,8 @@ export class Singletons {
     const { family, replace, strict } = settings;
     checkFunction(start, "start", "a function that starts the job of one key");
     if (strict) this.#parts.messaging.senders.requireLeases();
-    const host: SingletonFamily = new FamilyHost(
-      this.#context,
-      this.#parts,
-      settings,
-      start,
-      this.#jobSlots,
-      () => this.#families.delete(host),
+    const host: AnyFamily = new FamilyHost(this.#context, this.#parts, settings, start, this.#jobSlots, () =>
+      this.#forget(host, family),
     );
     for (const [old, each] of this.#families)
       if (replace && each.family === family && this.#families.delete(old)) void old.leave();
@@ -114,6 +112,29 @@ export class Singletons {
       `${family}:*` === name ? start : [],
     );
     return [...(this.#candidates.get(name)?.values() ?? []), ...ofFamilies];
+  }
+
+  stats(): ReadonlyMap<string, JobStats> {
+    const stats = new Map<string, Record<JobState | "restarts", number>>();
+    const statsOf = (family: string) =>
+      getOrCreate(stats, family, () => ({
+        running: 0,
+        failing: 0,
+        waiting: 0,
+        restarts: this.#context.restarts.get(family) ?? 0,
+      }));
+    for (const [host, { family }] of this.#families) host.addCounts(statsOf(family));
+    for (const candidates of this.#candidates.values()) {
+      const counts = statsOf("");
+      for (const { state } of candidates.keys()) if (state !== undefined) counts[state] += 1;
+    }
+    return stats;
+  }
+
+  #forget(host: AnyFamily, family: string): void {
+    this.#families.delete(host);
+    if (![...this.#families.values()].some((each) => each.family === family))
+      this.#context.restarts.delete(family);
   }
 
   #candidatesOf(name: string): readonly AnyCandidate[] {

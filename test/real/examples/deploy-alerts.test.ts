@@ -30,6 +30,8 @@ const REFUSALS = 'rollcall_object_refusals_total{$a,type="counter",limit="mailbo
 const FAILURES = `rollcall_object_call_failures_total{$a,${ADD},code="CALL_FAILED"}`;
 const TIMEOUTS = 'rollcall_call_failures_total{$a,target="object",code="TIMEOUT"}';
 const CRASHES = 'rollcall_nodes_down_total{$a,reason="disconnected"}';
+const FAILING = 'rollcall_singletons_failing{$a,family="feed"}';
+const RESTARTS = 'rollcall_singleton_restarts_total{$a,family="feed"}';
 
 const HEALTHY: Series = {
   "up{$a}": "1x40",
@@ -43,6 +45,7 @@ const HEALTHY: Series = {
   [`rollcall_object_call_duration_seconds_bucket{$a,${ADD},le="+Inf"}`]: BUSY,
   [FAILED_SAVES]: ZERO,
   [FULL]: ZERO,
+  'rollcall_singletons_running{$a,family="feed"}': "20x40",
   [REACHED]: "3x40",
   'rollcall_lease_servers{$a,which="needed"}': "2x40",
 };
@@ -120,6 +123,10 @@ const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: read
   ),
   ["the cluster is split", { [UP_A]: "2x9 1x30", [UP_B]: "2x9 1x30" }, ["ClusterSplit"]],
   ["lease servers are down", { [REACHED]: "3x9 1x30" }, ["NoLeaseMajority"]],
+  ["a job cannot start", { [FAILING]: "0x9 1x30" }, ["JobsFailing"]],
+  ["jobs fail between scrapes", { [FAILING]: ZERO, [RESTARTS]: APPEARS }, ["JobsFailing"]],
+  ["a job fails now and then", { [FAILING]: "0x15 1 0x24", [RESTARTS]: "0+1x40" }, []],
+  ["keys lack room", { 'rollcall_singletons_waiting{$a,family="feed"}': "0x9 4x30" }, ["JobsWaiting"]],
   ["mailboxes are full", { [FULL]: "0x9 1+1x30" }, ["MailboxesFull"]],
   [
     "everything fails for a moment",

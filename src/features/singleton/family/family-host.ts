@@ -6,6 +6,7 @@ import {
 } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { printAs } from "../../../kernel/logging/custom-inspect.ts";
+import type { JobState } from "../../../kernel/telemetry/job-stats.ts";
 import { ALWAYS_IDLE, monotonicNow, pause } from "../../../kernel/time/clock.ts";
 import type { NodeParts } from "../../../node/assemble-node.ts";
 import { spawnProcess } from "../../../node/core.ts";
@@ -142,6 +143,11 @@ export class FamilyHost<T> implements SingletonFamily {
   get localKeys(): string[] {
     const leavers = Array.from(this.#leavers, ([candidate, key]) => [key, candidate] as const);
     return [...this.#candidates, ...leavers].flatMap(([key, { runsHere }]) => (runsHere ? key : []));
+  }
+
+  addCounts(counts: Record<JobState, number>): void {
+    counts.waiting += this.#planner?.waitingKeys ?? 0;
+    for (const { state } of this.#candidates.values()) if (state !== undefined) counts[state] += 1;
   }
 
   async refresh(options?: WaitingOptions): Promise<RefreshResult> {

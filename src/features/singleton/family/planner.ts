@@ -56,6 +56,10 @@ export class FamilyPlanner {
     this.#nextRead.set(0);
   }
 
+  get waitingKeys(): number {
+    return this.#placement.waitingKeys;
+  }
+
   /** Schedules a step, because the hosts, the keys or the candidates have changed. */
   review(): void {
     if (this.#isStepSoon || this.#isClosed) return;

@@ -105,8 +105,9 @@ describe.each([false, true])("with strict: %s", (strict) => {
         const keys = [..."abcdefgh"];
         const roles: SingletonRole<string>[] = [];
         let isUp = true;
+        let starts = 0;
         const start: Start = async (role) => {
-          await sleep(Math.random() * 1_000);
+          await sleep((++starts * 370) % 1_000);
           if (!isUp) refuse();
           roles.push(role);
           return { stop: () => "state" };

@@ -26,7 +26,7 @@ export class PlannedHost {
   /** Other keys that still have a candidate here, and so take up room. */
   readonly outgoing = new Set<string>();
   /** When the jobs of its keys last failed here. */
-  readonly failedAtMs = new Map<string, number>();
+  readonly failedAtMs = new Map<string, readonly [last: number, earlier: number | undefined]>();
   /** The keys that have just moved here for balance, and when the last one did. */
   readonly arrivals = new Set<string>();
   arrivedAtMs = 0;
@@ -65,7 +65,7 @@ export class PlannedHost {
   /** Keeps the balance from refilling this host, if at least half of its jobs have failed since `sinceMs`. */
   quarantineIfFailing(sinceMs: number, nowMs: number): void {
     if (nowMs < this.quarantinedUntilMs) return;
-    if (2 * [...this.failedAtMs.values()].filter((atMs) => atMs > sinceMs).length < this.keys.size) return;
+    if (2 * [...this.failedAtMs.values()].filter(([atMs]) => atMs > sinceMs).length < this.keys.size) return;
     if (nowMs - this.quarantinedUntilMs > QUARANTINE_MS.last) this.#quarantines = 0;
     this.quarantinedUntilMs = nowMs + exponentialBackoff(QUARANTINE_MS, this.#quarantines++);
   }

@@ -3,7 +3,7 @@ import type { PlannedHost } from "./planned-host.ts";
 
 /** A move for balance that takes longer no longer holds up the next one. */
 export const MOVE_MS = 30_000;
-/** A job that fails twice on one host within this time moves, even if it ran for long enough to reset its backoff. */
+/** A job that fails three times on one host within this time moves, even if it ran for long enough to reset its backoff. */
 export const RELAPSE_MS = 180_000;
 
 export interface CandidateView {
@@ -31,8 +31,8 @@ export interface Unsettled {
   failures: number;
   failedAtMs: number;
   failedOn: readonly PlannedHost[];
-  /** Set while the owner's candidate backs off. A relapse is a failure within `RELAPSE_MS` of the previous one on that host. */
-  failure?: "first" | "relapse" | undefined;
+  /** Set while the owner's candidate backs off. A relapse is the third failure within `RELAPSE_MS` on that host. */
+  failure?: "isolated" | "relapse" | undefined;
   hasRelapsed?: boolean;
   runsSinceMs?: number | undefined;
   /** True if the key does not count as load, because it keeps failing or its `start` hangs. */
@@ -50,9 +50,9 @@ export function track(
   job.runsSinceMs = own?.phase === "running" ? (job.runsSinceMs ?? nowMs) : undefined;
   if (own?.phase !== "failed") job.failure = undefined;
   else if (job.failure === undefined || own.failures !== job.failures) {
-    const previousMs = owner.failedAtMs.get(key) ?? Number.NEGATIVE_INFINITY;
-    job.failure = nowMs - previousMs < RELAPSE_MS ? "relapse" : "first";
-    owner.failedAtMs.set(key, nowMs);
+    const [lastMs, earlierMs = Number.NEGATIVE_INFINITY] = owner.failedAtMs.get(key) ?? [];
+    job.failure = nowMs - earlierMs < RELAPSE_MS ? "relapse" : "isolated";
+    owner.failedAtMs.set(key, [nowMs, lastMs]);
     job.failures = own.failures;
     job.failedAtMs = nowMs;
   }

@@ -305,20 +305,20 @@ test("J6: stops that take most of the deadline hand their states over", { tags: 
 );
 
 test.for([
-  [30_000, [4, 0]],
-  [120_000, [4, 0]],
-  [200_000, [2, 2]],
+  [30_000, [4, 0], 10],
+  [60_000, [4, 0], 10],
+  [200_000, [2, 2], 8],
 ] as const)(
   "J8: jobs that fail on one node every %i ms end up as %j",
   { tags: "slow" },
-  ([everyMs, counts]) =>
+  ([everyMs, counts, runs]) =>
     run(
       async (sim, [a, b]) => {
         const feeds = new Feeds({ keys: keysUpTo(4) });
         await feeds.joinAll([a, b]);
         setInterval(() => feeds.runs.map(({ fail, node }) => node === b.name && fail()), everyMs);
         await sim.sleep(450_000);
-        expect([feeds.counts([a, b]), feeds.runs.length]).toEqual([counts, 8]);
+        expect([feeds.counts([a, b]), feeds.runs.length]).toEqual([counts, runs]);
       },
       { nodes: 2 },
     ),

@@ -1,6 +1,7 @@
 import { pause } from "../../../src/kernel/time/clock.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
+import type { JobRun } from "./job.ts";
 import type { FamilyFault } from "./plan.ts";
 import { ALL_KEYS, type FamilySimulation } from "./simulation.ts";
 
@@ -22,12 +23,13 @@ export async function injectFamilyFault(
   // The states and the list need a host that stays.
   if (member === undefined || (hosts.length === 1 && ["crash", "drain", "leave"].includes(kind))) return;
   if (kind === "crash" || kind === "drain" || kind === "cut" || kind === "pause" || kind === "disconnect") {
+    if (kind === "drain") world.watchDeparture(member);
     await faults.inject({ ...fault, kind, node: Number(member.name.slice(1)), leases: choice % 2 === 0 });
     return pause(cluster.clock, forMs);
   }
   faults.injectedFaults.set(kind, (faults.injectedFaults.get(kind) ?? 0) + 1);
   world.recordEvent(member.name, kind, "fault");
-  const failRuns = (select: (run: { key: string; member: NodeInstance }) => boolean): void => {
+  const failRuns = (select: (run: JobRun) => boolean): void => {
     for (const run of world.liveRuns.filter(select)) runOn(run.member, () => run.fail(new Error("closed")));
   };
   switch (kind) {
@@ -38,14 +40,16 @@ export async function injectFamilyFault(
     case "leave": {
       const family = world.families.get(member);
       world.families.delete(member);
-      runOn(member, () => family?.leave());
+      runOn(member, () => world.watchDeparture(member, family?.leave()));
       await pause(cluster.clock, forMs);
       return runOn(member, () => world.joinFamily(member));
     }
     case "rollout":
       for (const old of hosts) {
         if (old.state === "running") await world.addNode();
-        if (old.state === "running" && world.hosts.length > 1) await cluster.stop(old, true);
+        if (old.state !== "running" || !world.hosts.some((host) => host !== old)) continue;
+        world.watchDeparture(old);
+        await cluster.stop(old, true);
       }
       return;
     case "list":
@@ -67,6 +71,17 @@ export async function injectFamilyFault(
       failRuns((run) => run.member.name === name || run.key === name);
       await pause(cluster.clock, forMs);
       world.broken.delete(name);
+      return;
+    }
+    default: {
+      const target = [undefined, member.name, `k${(choice >> 2) % ALL_KEYS.length}`][choice % 3];
+      const hits = (run: JobRun): boolean => [undefined, run.member.name, run.key].includes(target);
+      const active = { kind, hits };
+      world.jobFaults.add(active);
+      // The other faults need a new run.
+      if (kind !== "handleRejects" && kind !== "failInHandle") failRuns(hits);
+      await pause(cluster.clock, forMs);
+      world.jobFaults.delete(active);
     }
   }
 }

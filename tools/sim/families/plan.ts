@@ -7,23 +7,29 @@ import { type ShrinkSteps, shorterVersionsOfFault } from "../runner/shrink.ts";
 export const MAX_KEYS = 12;
 const ROUNDS = 3;
 const LONG_FAULT_MS = 20_000;
-/** These faults must never lose a state, or give a key two runs. */
 const GRACEFUL_FAULTS = ["join", "drain", "leave", "replace", "rollout", "list", "badList"] as const;
-const ALL_FAULTS = [
-  ...GRACEFUL_FAULTS,
-  "crash",
-  "cut",
-  "pause",
-  "disconnect",
-  "brokenNode",
-  "brokenKey",
-  "fail",
+/** Only these faults may lose a state, or give a key two runs. */
+const NODE_FAULTS = ["crash", "cut", "pause", "disconnect"] as const;
+const BASIC_FAULTS = [...GRACEFUL_FAULTS, ...NODE_FAULTS, "brokenNode", "brokenKey", "fail"] as const;
+/** How the callbacks of one key, one node or all jobs fail for a while. See `startJob`. */
+export const JOB_FAULTS = [
+  "startRejects",
+  "startHangs",
+  "handleRejects",
+  "stopRejects",
+  "failAtOnce",
+  "failAndHang",
+  "failAndReturn",
+  "failLater",
+  "failInHandle",
+  "failInStop",
 ] as const;
+export type JobFaultKind = (typeof JOB_FAULTS)[number];
 
 const milliseconds = z.number().min(0);
 
 const faultSchema = z.object({
-  kind: z.enum(ALL_FAULTS),
+  kind: z.enum([...BASIC_FAULTS, ...JOB_FAULTS]),
   /** The faults of a round overlap. The next round begins when the jobs are balanced again. */
   round: z.int().min(0),
   /** Counts from the start of the round. */
@@ -31,7 +37,7 @@ const faultSchema = z.object({
   forMs: milliseconds,
   /** Selects among the hosts, oldest first, so 0 is the planner. */
   node: z.int().min(0),
-  /** Selects a key, a kind of bad list, or with its bits the keys of a new list. */
+  /** Selects a key, a kind of bad list, the jobs that fail, or with its bits the keys of a new list. */
   choice: z.int().min(0),
 });
 export type FamilyFault = z.infer<typeof faultSchema>;
@@ -45,6 +51,12 @@ const planSchema = z.object({
   startMs: milliseconds,
   stopMs: milliseconds,
   keysMs: milliseconds,
+  /** If set, jobs get messages, and the time of each callback varies up to its maximum. */
+  unreliable: z.object({ hasHandler: z.boolean(), handleMs: milliseconds }).optional(),
+  maxJobsPerNode: z.int().min(1).optional(),
+  concurrentMoves: z.int().min(1).optional(),
+  /** The nodes' `limits.singletonMs`, or 0 for none. */
+  singletonMs: milliseconds,
   delayMs: z.tuple([milliseconds, milliseconds]),
   restAtMs: milliseconds,
   operations: z.array(z.never()),
@@ -61,7 +73,55 @@ export function isGracefulFault({ kind }: FamilyFault): boolean {
   return GRACEFUL_FAULTS.some((graceful) => graceful === kind);
 }
 
+export function isNodeFault({ kind }: FamilyFault): boolean {
+  return NODE_FAULTS.some((each) => each === kind);
+}
+
 export function generateFamilyTestPlan(seed: string): FamilyTestPlan {
+  const plan = generateQuickPlan(seed);
+  const picker = new RandomPicker(new SeededRandom(seed).fork("jobs"));
+  return picker.trueWithProbability(0.6) ? withUnreliableJobs(plan, picker) : plan;
+}
+
+function withUnreliableJobs(plan: FamilyTestPlan, picker: RandomPicker): FamilyTestPlan {
+  const keepsNodeFaults = picker.trueWithProbability(0.25);
+  const faults = plan.faults.map((fault) =>
+    isNodeFault(fault) && !keepsNodeFaults ? { ...fault, kind: picker.pickOneOf(GRACEFUL_FAULTS) } : fault,
+  );
+  for (let round = 0; round < ROUNDS; round += 1) {
+    // The nodes may begin to change when the jobs are already in a long backoff.
+    const leadMs = picker.integerOnLogScale(100, 30_000);
+    for (const fault of faults) if (fault.round === round) fault.atMs += leadMs;
+    for (let count = picker.integerBetween(0, 2); count > 0; count -= 1)
+      faults.push({
+        kind: picker.pickOneOf(JOB_FAULTS),
+        round,
+        atMs: picker.integerBetween(0, 2_000),
+        forMs: picker.integerOnLogScale(1_000, 60_000),
+        node: picker.integerBetween(0, 2),
+        choice: picker.integerBetween(0, 2 ** MAX_KEYS - 1),
+      });
+  }
+  return {
+    ...plan,
+    startMs: picker.integerOnLogScale(10, 12_000),
+    stopMs: picker.integerOnLogScale(10, 8_000),
+    unreliable: {
+      hasHandler: picker.trueWithProbability(0.8),
+      handleMs: picker.integerOnLogScale(10, 5_000),
+    },
+    singletonMs: picker.pickOneOf([0, 0, plan.singletonMs]),
+    delayMs: [0.2, picker.integerOnLogScale(2, 400)],
+    // The first three nodes always have room for all keys.
+    ...(picker.trueWithProbability(0.3) && { maxJobsPerNode: picker.integerBetween(MAX_KEYS / 3, 8) }),
+    ...(picker.trueWithProbability(0.4) && { concurrentMoves: picker.integerBetween(2, 6) }),
+    restAtMs: Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)),
+    faults,
+  };
+}
+
+/** Its callbacks and its network are quick, so the time of each failover can be checked. */
+function generateQuickPlan(seed: string): FamilyTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
   const faults = Array.from({ length: ROUNDS }, (_, round) => generateRound(picker, round)).flat();
   return {
@@ -72,6 +132,7 @@ export function generateFamilyTestPlan(seed: string): FamilyTestPlan {
     startMs: picker.pickOneOf([0, 0, 200]),
     stopMs: picker.pickOneOf([0, 0, 300]),
     keysMs: picker.pickOneOf([0, 300]),
+    singletonMs: 30_000,
     delayMs: [0.2, picker.pickOneOf([1, 5, 40])],
     restAtMs: Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)),
     operations: [],
@@ -86,10 +147,10 @@ function generateRound(picker: RandomPicker, round: number): FamilyFault[] {
     choice: picker.integerBetween(0, 2 ** MAX_KEYS - 1),
   });
   if (picker.trueWithProbability(0.4)) {
-    const single = fault(picker.pickOneOf(ALL_FAULTS));
+    const single = fault(picker.pickOneOf(BASIC_FAULTS));
     return picker.trueWithProbability(0.4) ? [fault("badList"), single] : [single];
   }
-  const kinds = picker.trueWithProbability(0.4) ? GRACEFUL_FAULTS : ALL_FAULTS;
+  const kinds = picker.trueWithProbability(0.4) ? GRACEFUL_FAULTS : BASIC_FAULTS;
   const spanMs = picker.pickOneOf([20, 500, 5_000]);
   return Array.from({ length: picker.integerBetween(2, 4) }, () =>
     fault(
@@ -101,8 +162,13 @@ function generateRound(picker: RandomPicker, round: number): FamilyFault[] {
 }
 
 export const FAMILY_SHRINK_STEPS: ShrinkSteps<FamilyTestPlan> = {
-  wholePlanSimplifications: (["startMs", "stopMs", "keysMs"] as const).map(
-    (field) => (plan) => (plan[field] === 0 ? undefined : { ...plan, [field]: 0 }),
+  wholePlanSimplifications: Object.entries({
+    ...{ startMs: 0, stopMs: 0, keysMs: 0, singletonMs: 0 },
+    ...{ maxJobsPerNode: undefined, concurrentMoves: undefined },
+  }).map(
+    ([field, value]) =>
+      (plan) =>
+        Reflect.get(plan, field) === value ? undefined : { ...plan, [field]: value },
   ),
   plansWithLowerNodeIndexes: () => [],
   shrinkFault: shorterVersionsOfFault,

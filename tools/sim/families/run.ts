@@ -1,4 +1,4 @@
-import { STABLE_RUN_MS } from "../../../src/features/singleton/backoff.ts";
+import { BACKOFF_MS, STABLE_RUN_MS } from "../../../src/features/singleton/backoff.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import type { ClusterFaultInjector } from "../durable-objects/faults.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
@@ -12,9 +12,11 @@ import {
   INVARIANT_JOBS_ARE_HANDED_OVER,
   INVARIANT_JOBS_FAIL_OVER,
   INVARIANT_KEYS_RUN_ONCE,
+  INVARIANT_RUNS_ARE_STOPPED,
 } from "./invariants.ts";
-import { type FamilyFault, type FamilyTestPlan, isGracefulFault } from "./plan.ts";
-import { FamilySimulation, type JobRun, NODE_COUNT, REBALANCE_AFTER_MS } from "./simulation.ts";
+import type { JobRun } from "./job.ts";
+import { type FamilyFault, type FamilyTestPlan, isGracefulFault, isNodeFault, MAX_KEYS } from "./plan.ts";
+import { FamilySimulation, NODE_COUNT, REBALANCE_AFTER_MS } from "./simulation.ts";
 
 const CHECK_EVERY_MS = 250;
 const MOVE_MS = 3_000;
@@ -39,7 +41,11 @@ async function execute(world: FamilySimulation, injector: ClusterFaultInjector):
   for (const round of new Set(familyPlan.faults.map((fault) => fault.round))) {
     const faults = familyPlan.faults.filter((fault) => fault.round === round);
     const isGraceful = faults.every(isGracefulFault);
-    world.predecessors = isGraceful ? new Map(world.liveRuns.map((run) => [run.key, run])) : undefined;
+    const keepsStates = !faults.some(isNodeFault);
+    const firstRuns = world.liveRuns;
+    const firstId = world.runs.length;
+    world.isGracefulRound = isGraceful;
+    world.predecessors = keepsStates ? new Map(world.liveRuns.map((run) => [run.key, run])) : undefined;
     let active = faults.length;
     for (const fault of faults)
       cluster.clock.after(
@@ -48,13 +54,26 @@ async function execute(world: FamilySimulation, injector: ClusterFaultInjector):
       );
     // A bad list must make no difference to another fault (J3).
     const [single, ...others] = faults.filter(({ kind }) => kind !== "badList");
-    if (single !== undefined && others.length === 0 && single.forMs > DETECTION_MS)
+    if (!familyPlan.unreliable && single !== undefined && others.length === 0 && single.forMs > DETECTION_MS)
       await checkSingleFault(world, single);
     // The start or drain of a node that crashes never ends.
-    for (let waitedMs = 0; active > 0 && waitedMs < 2 * RECOVERY_MS; waitedMs += CHECK_EVERY_MS)
+    const limitMs = familyPlan.unreliable ? RECOVERY_FROM_FAILURES_MS : 2 * RECOVERY_MS;
+    for (let waitedMs = 0; active > 0 && waitedMs < limitMs; waitedMs += CHECK_EVERY_MS) {
+      if (familyPlan.unreliable?.hasHandler) world.messageSomeJob();
       await cluster.runFor(CHECK_EVERY_MS);
+    }
     await expectRest(world, isGraceful ? REBALANCE_AFTER_MS : STABLE_RUN_MS);
+    // A job that loses its name in a split is not stopped, unless it has a cleanup function.
+    if (keepsStates) await expectStopped(world, [...firstRuns, ...world.runs.slice(firstId)]);
   }
+}
+
+function expectStopped(world: FamilySimulation, runs: readonly JobRun[]): Promise<void> {
+  return expectWithin(world, INVARIANT_RUNS_ARE_STOPPED, RECOVERY_MS, () =>
+    runs.every(
+      ({ member, phase, signal }) => phase !== "running" || !signal.aborted || member.state === "gone",
+    ),
+  );
 }
 
 /** In a balanced cluster, one fault restarts exactly the jobs that it hits, once each and in time. */
@@ -104,11 +123,22 @@ async function checkSingleFault(
 /** Waits until each key runs once, the counts are even, and no job has started for `quietMs`. */
 async function expectRest(world: FamilySimulation, quietMs: number): Promise<void> {
   const { cluster, coveragePoints, runs } = world;
-  await expectWithin(world, INVARIANT_KEYS_RUN_ONCE, RECOVERY_MS, () => runsAllKeys(world));
-  const limitMs = coveragePoints.has("a start fails") ? RECOVERY_FROM_FAILURES_MS : RECOVERY_MS;
+  const { startMs, stopMs, unreliable } = world.familyPlan;
+  const moveMs = unreliable ? startMs + stopMs + unreliable.handleMs : 0;
+  const haveStarted = (): boolean =>
+    runsAllKeys(world) && world.liveRuns.every(({ phase }) => phase === "running");
+  await expectWithin(
+    world,
+    INVARIANT_KEYS_RUN_ONCE,
+    RECOVERY_MS + (unreliable ? BACKOFF_MS.last + MAX_KEYS * moveMs : 0),
+    haveStarted,
+  );
+  const limitMs =
+    (unreliable || coveragePoints.has("a start fails") ? RECOVERY_FROM_FAILURES_MS : RECOVERY_MS) +
+    MAX_KEYS * moveMs;
   let since = { atMs: cluster.nowMs, runs: runs.length };
   await expectWithin(world, INVARIANT_JOBS_ARE_BALANCED, limitMs, () => {
-    if (runs.length > since.runs || !runsAllKeys(world) || !isBalanced(world))
+    if (runs.length > since.runs || !haveStarted() || !isBalanced(world))
       since = { atMs: cluster.nowMs, runs: runs.length };
     return cluster.nowMs - since.atMs > quietMs + CHECK_EVERY_MS;
   });

@@ -1,0 +1,111 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { beforeAll, test } from "vitest";
+import { WebSocket, WebSocketServer } from "ws";
+import { type KeyedRole, type Logger, natsBus, startNode } from "../../../../src/index.ts";
+import { redisLeases } from "../../../../src/redis.ts";
+import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/network/free-port.ts";
+import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
+import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
+
+/** Set `UPSTREAM_OUTAGE_MS=60000` to reach the long backoffs. */
+const OUTAGE_MS = Number(process.env.UPSTREAM_OUTAGE_MS ?? 4_000);
+const KEYS = Array.from({ length: 200 }, (_, index) => `tenant${index}`);
+const LONG = { timeoutMs: WAIT_TIMEOUT_MS };
+const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+type Outage = "refuses connections" | "closes before its greeting";
+
+let nats: NatsServer;
+let redis: RedisServer;
+beforeAll(async () => {
+  [nats, redis] = await Promise.all([NatsServer.start(), RedisServer.start({ config: "appendonly yes" })]);
+  return () => Promise.all([nats[Symbol.asyncDispose](), redis[Symbol.asyncDispose]()]);
+});
+
+async function startUpstream() {
+  const port = await freePort();
+  const server = createServer();
+  const sockets = new WebSocketServer({ server });
+  let greets = true;
+  sockets.on("connection", (socket) => (greets ? socket.send("hello") : socket.close()));
+  const begin = (outage: Outage): void => {
+    greets = false;
+    if (outage === "refuses connections") server.close();
+    for (const socket of sockets.clients) socket.terminate();
+  };
+  const recover = async (): Promise<void> => {
+    greets = true;
+    if (!server.listening) await once(server.listen(port, "127.0.0.1"), "listening");
+  };
+  await recover();
+  return {
+    url: `ws://127.0.0.1:${port}`,
+    clients: sockets.clients,
+    begin,
+    recover,
+    [Symbol.asyncDispose]: async () => begin("refuses connections"),
+  };
+}
+
+async function startMember(cluster: string, name: string) {
+  const leases = redisLeases([`redis://127.0.0.1:${redis.port}`], {
+    namespace: cluster,
+    ttlMs: SHORT_TTL_MS,
+  });
+  return startNode({ cluster, name, bus: natsBus({ servers: nats.url }), leases, logger: SILENT });
+}
+
+test.concurrent.for<[boolean, Outage]>([
+  [false, "refuses connections"],
+  [false, "closes before its greeting"],
+  [true, "refuses connections"],
+  [true, "closes before its greeting"],
+])("jobs with strict: %s keep their states while the upstream %s", async ([strict, outage], { expect }) => {
+  await using upstream = await startUpstream();
+  const cluster = `outage-${new URL(upstream.url).port}`;
+  await using first = await startMember(cluster, "first");
+  await using second = await startMember(cluster, "second");
+  await using third = await startMember(cluster, "third");
+  const starts = new Set<string>();
+  const start = async ({ fail, handed = [], key, signal }: KeyedRole<unknown[]>) => {
+    starts.add(key);
+    const socket = new WebSocket(upstream.url).on("error", fail).on("close", fail);
+    signal.addEventListener("abort", () => socket.terminate());
+    // This rejects if the connection is refused, and never settles if it closes.
+    await once(socket, "message");
+    const handle = (message: unknown) => {
+      handed.push(message);
+      return handed;
+    };
+    return { handle, stop: () => handed };
+  };
+  const families = [first, second, third].map((node) =>
+    node.singletons("feed", start, { keys: KEYS, strict }),
+  );
+  const running = () => families.flatMap(({ localKeys }) => localKeys).sort();
+  const what = () => `${running().length} jobs run, with ${upstream.clients.size} sockets`;
+  const untilAllRun = () =>
+    eventually(() => running().length === KEYS.length && upstream.clients.size === KEYS.length, { what });
+  const append = (key: string, entry: string) =>
+    first.call(strict ? { strictName: `feed:${key}` } : { name: `feed:${key}` }, entry, LONG);
+  await untilAllRun();
+  await first.settled(LONG);
+  await Promise.all(KEYS.map((key) => append(key, key)));
+
+  starts.clear();
+  upstream.begin(outage);
+  await pause(OUTAGE_MS);
+  await eventually(() => starts.size === KEYS.length, { what });
+  expect(running()).toEqual([]);
+  await upstream.recover();
+
+  await untilAllRun();
+  expect(running()).toEqual([...KEYS].sort());
+  await first.settled(LONG);
+  expect(await Promise.all(KEYS.map((key) => append(key, "after")))).toEqual(
+    KEYS.map((key) => [key, "after"]),
+  );
+});

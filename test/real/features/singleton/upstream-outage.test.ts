@@ -25,13 +25,13 @@ beforeAll(async () => {
   return () => Promise.all([nats[Symbol.asyncDispose](), redis[Symbol.asyncDispose]()]);
 });
 
-async function startUpstream() {
+async function startUpstream(outage: Outage) {
   const port = await freePort();
   const server = createServer();
   const sockets = new WebSocketServer({ server });
   let greets = true;
   sockets.on("connection", (socket) => (greets ? socket.send("hello") : socket.close()));
-  const begin = (outage: Outage): void => {
+  const begin = (): void => {
     greets = false;
     if (outage === "refuses connections") server.close();
     for (const socket of sockets.clients) socket.terminate();
@@ -46,7 +46,10 @@ async function startUpstream() {
     clients: sockets.clients,
     begin,
     recover,
-    [Symbol.asyncDispose]: async () => begin("refuses connections"),
+    [Symbol.asyncDispose]: async () => {
+      begin();
+      server.close();
+    },
   };
 }
 
@@ -58,54 +61,56 @@ async function startMember(cluster: string, name: string) {
   return startNode({ cluster, name, bus: natsBus({ servers: nats.url }), leases, logger: SILENT });
 }
 
-test.concurrent.for<[boolean, Outage]>([
-  [false, "refuses connections"],
-  [false, "closes before its greeting"],
-  [true, "refuses connections"],
-  [true, "closes before its greeting"],
-])("jobs with strict: %s keep their states while the upstream %s", async ([strict, outage], { expect }) => {
-  await using upstream = await startUpstream();
-  const cluster = `outage-${new URL(upstream.url).port}`;
-  await using first = await startMember(cluster, "first");
-  await using second = await startMember(cluster, "second");
-  await using third = await startMember(cluster, "third");
-  const starts = new Set<string>();
-  const start = async ({ fail, handed = [], key, signal }: KeyedRole<unknown[]>) => {
-    starts.add(key);
-    const socket = new WebSocket(upstream.url).on("error", fail).on("close", fail);
-    signal.addEventListener("abort", () => socket.terminate());
-    // This rejects if the connection is refused, and never settles if it closes.
-    await once(socket, "message");
-    const handle = (message: unknown) => {
-      handed.push(message);
-      return handed;
+test.concurrent.for([false, true])(
+  "jobs with strict: %s keep their states through an upstream outage",
+  async (strict, { expect }) => {
+    await using refusing = await startUpstream("refuses connections");
+    await using closing = await startUpstream("closes before its greeting");
+    const countSockets = () => refusing.clients.size + closing.clients.size;
+    const cluster = `outage-${strict}`;
+    await using first = await startMember(cluster, "first");
+    await using second = await startMember(cluster, "second");
+    await using third = await startMember(cluster, "third");
+    const starts = new Set<string>();
+    const start = async ({ fail, handed = [], key, signal }: KeyedRole<unknown[]>) => {
+      starts.add(key);
+      const upstream = KEYS.indexOf(key) % 2 === 0 ? refusing : closing;
+      const socket = new WebSocket(upstream.url).on("error", fail).on("close", fail);
+      signal.addEventListener("abort", () => socket.terminate());
+      // This rejects if the connection is refused, and never settles if it closes.
+      await once(socket, "message");
+      const handle = (message: unknown) => {
+        handed.push(message);
+        return handed;
+      };
+      return { handle, stop: () => handed };
     };
-    return { handle, stop: () => handed };
-  };
-  const families = [first, second, third].map((node) =>
-    node.singletons("feed", start, { keys: KEYS, strict }),
-  );
-  const running = () => families.flatMap(({ localKeys }) => localKeys).sort();
-  const what = () => `${running().length} jobs run, with ${upstream.clients.size} sockets`;
-  const untilAllRun = () =>
-    eventually(() => running().length === KEYS.length && upstream.clients.size === KEYS.length, { what });
-  const append = (key: string, entry: string) =>
-    first.call(strict ? { strictName: `feed:${key}` } : { name: `feed:${key}` }, entry, LONG);
-  await untilAllRun();
-  await first.settled(LONG);
-  await Promise.all(KEYS.map((key) => append(key, key)));
+    const families = [first, second, third].map((node) =>
+      node.singletons("feed", start, { keys: KEYS, strict }),
+    );
+    const running = () => families.flatMap(({ localKeys }) => localKeys).sort();
+    const what = () => `${running().length} jobs run, with ${countSockets()} sockets`;
+    const untilAllRun = () =>
+      eventually(() => running().length === KEYS.length && countSockets() === KEYS.length, { what });
+    const append = (key: string, entry: string) =>
+      first.call(strict ? { strictName: `feed:${key}` } : { name: `feed:${key}` }, entry, LONG);
+    await untilAllRun();
+    await first.settled(LONG);
+    await Promise.all(KEYS.map((key) => append(key, key)));
 
-  starts.clear();
-  upstream.begin(outage);
-  await pause(OUTAGE_MS);
-  await eventually(() => starts.size === KEYS.length, { what });
-  expect(running()).toEqual([]);
-  await upstream.recover();
+    starts.clear();
+    refusing.begin();
+    closing.begin();
+    await pause(OUTAGE_MS);
+    await eventually(() => starts.size === KEYS.length, { what });
+    expect(running()).toEqual([]);
+    await Promise.all([refusing.recover(), closing.recover()]);
 
-  await untilAllRun();
-  expect(running()).toEqual([...KEYS].sort());
-  await first.settled(LONG);
-  expect(await Promise.all(KEYS.map((key) => append(key, "after")))).toEqual(
-    KEYS.map((key) => [key, "after"]),
-  );
-});
+    await untilAllRun();
+    expect(running()).toEqual([...KEYS].sort());
+    await first.settled(LONG);
+    expect(await Promise.all(KEYS.map((key) => append(key, "after")))).toEqual(
+      KEYS.map((key) => [key, "after"]),
+    );
+  },
+);

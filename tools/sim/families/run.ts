@@ -24,7 +24,7 @@ const MOVE_MS = 3_000;
 const DETECTION_MS = 18_000;
 const RECOVERY_MS = 45_000;
 /** A node on which jobs have failed gets none for minutes. */
-const RECOVERY_FROM_FAILURES_MS = 300_000;
+const RECOVERY_FROM_FAILURES_MS = 1_500_000;
 
 /** Runs one families plan on real nodes. Only one run at a time per OS process, because it replaces the global timers and clock. */
 export function runFamilyTestPlan(
@@ -57,7 +57,7 @@ async function execute(world: FamilySimulation, injector: ClusterFaultInjector):
     if (!familyPlan.unreliable && single !== undefined && others.length === 0 && single.forMs > DETECTION_MS)
       await checkSingleFault(world, single);
     // The start or drain of a node that crashes never ends.
-    const limitMs = familyPlan.unreliable ? RECOVERY_FROM_FAILURES_MS : 2 * RECOVERY_MS;
+    const limitMs = (familyPlan.unreliable ? 6 : 2) * RECOVERY_MS;
     for (let waitedMs = 0; active > 0 && waitedMs < limitMs; waitedMs += CHECK_EVERY_MS) {
       if (familyPlan.unreliable?.hasHandler) world.messageSomeJob();
       await cluster.runFor(CHECK_EVERY_MS);
@@ -124,7 +124,7 @@ async function checkSingleFault(
 async function expectRest(world: FamilySimulation, quietMs: number): Promise<void> {
   const { cluster, coveragePoints, runs } = world;
   const { startMs, stopMs, unreliable } = world.familyPlan;
-  const moveMs = unreliable ? startMs + stopMs + unreliable.handleMs : 0;
+  const moveMs = unreliable ? MOVE_MS + startMs + stopMs + unreliable.handleMs : 0;
   const haveStarted = (): boolean =>
     runsAllKeys(world) && world.liveRuns.every(({ phase }) => phase === "running");
   await expectWithin(
@@ -133,12 +133,13 @@ async function expectRest(world: FamilySimulation, quietMs: number): Promise<voi
     RECOVERY_MS + (unreliable ? BACKOFF_MS.last + MAX_KEYS * moveMs : 0),
     haveStarted,
   );
-  const limitMs =
-    (unreliable || coveragePoints.has("a start fails") ? RECOVERY_FROM_FAILURES_MS : RECOVERY_MS) +
-    MAX_KEYS * moveMs;
+  const hasFailed = coveragePoints.has("a start fails") || coveragePoints.has("a job calls fail()");
+  // Only the quick plans wait until a node on which jobs failed gets jobs again (J8), because that takes long to simulate.
+  const mayBeUneven = unreliable !== undefined && hasFailed;
+  const limitMs = (hasFailed ? RECOVERY_FROM_FAILURES_MS : RECOVERY_MS) + MAX_KEYS * moveMs;
   let since = { atMs: cluster.nowMs, runs: runs.length };
   await expectWithin(world, INVARIANT_JOBS_ARE_BALANCED, limitMs, () => {
-    if (runs.length > since.runs || !haveStarted() || !isBalanced(world))
+    if (runs.length > since.runs || !haveStarted() || !(mayBeUneven || isBalanced(world)))
       since = { atMs: cluster.nowMs, runs: runs.length };
     return cluster.nowMs - since.atMs > quietMs + CHECK_EVERY_MS;
   });

@@ -176,6 +176,7 @@ export class FamilySimulation extends DurableObjectSimulation {
       hasFailedInStart: false,
       fail: () => {
         this.recordEvent(member.name, `${run.key}, run ${run.id}: calls fail()`);
+        this.coveragePoints.add("a job calls fail()");
         run.hasFailedInStart ||= run.phase === "starting";
         role.fail(new Error("closed"));
       },
@@ -208,7 +209,7 @@ export class FamilySimulation extends DurableObjectSimulation {
     const { beganAtMs, hasFailedInStart, id, phase } = predecessor;
     const isOverdue = this.#overdue.has(predecessor);
     const hasTimedOut =
-      singletonMs > 0 && (predecessor.startedAtMs ?? run.beganAtMs) - beganAtMs >= singletonMs;
+      singletonMs > 0 && Math.round((predecessor.startedAtMs ?? run.beganAtMs) - beganAtMs) >= singletonMs;
     // A run whose `start` has failed passes on the state that it got. A `stop` that throws gives no state.
     const hasNotRun = hasFailedInStart || hasTimedOut || phase === "startThrew";
     const states = [

@@ -11,7 +11,7 @@ import { RedisServer } from "../../../support/servers/redis-server.ts";
 import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 /** Set `UPSTREAM_OUTAGE_MS=60000` to reach the long backoffs. */
-const OUTAGE_MS = Number(process.env.UPSTREAM_OUTAGE_MS ?? 4_000);
+const { UPSTREAM_OUTAGE_MS = 4_000 } = process.env;
 const KEYS = Array.from({ length: 200 }, (_, index) => `tenant${index}`);
 const LONG = { timeoutMs: WAIT_TIMEOUT_MS };
 const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -101,7 +101,7 @@ test.concurrent.for([false, true])(
     starts.clear();
     refusing.begin();
     closing.begin();
-    await pause(OUTAGE_MS);
+    await pause(Number(UPSTREAM_OUTAGE_MS));
     await eventually(() => starts.size === KEYS.length, { what });
     expect(running()).toEqual([]);
     await Promise.all([refusing.recover(), closing.recover()]);

@@ -86,7 +86,8 @@ export class JobHandover {
     const endWatch = this.#group.watch(() => nextMicrotask(() => this.#dropIfStale()));
     this.#offer = { state, given: deferred(), endWatch };
     this.#group.updateStatus({ hands: true, stateBytes: state.bytes.length });
-    if (this.#group.others().length === 0) return;
+    // A candidate that this node has not seen yet could get the lease before it learns of the offer.
+    if (this.#group.others().length === 0 && !(this.#group.strict && this.#group.expectsCandidate())) return;
     const timeoutMs = this.#core.roundTrips.waitMs(ANNOUNCE[this.#group.strict ? "strict" : "plain"]);
     await this.#core.drainDeadline.wait("handover", timeoutMs, this.#node.settled({ timeoutMs }));
   }

@@ -118,10 +118,11 @@ groups:
           summary: "{{ $labels.instance }} drops messages, because mailboxes are full."
           description: Make the handlers faster, raise their concurrency, or send less.
 
+      # In a large family, a few jobs are always restarting. Lower the 0.05 to learn of single jobs.
       # A job that fails after a while runs at most scrapes. The second line catches a family whose jobs do so again and again.
       - alert: RollcallJobsFailing
         expr: |
-          sum by (job, family) (max_over_time(rollcall_singletons_failing[3m])) > 0
+          sum by (job, family) (rollcall_singletons_failing) > 0.05 * sum by (job, family) (rollcall_singletons_running)
             or sum by (job, family) (increase(rollcall_singleton_restarts_total[5m])) > sum by (job, family) (rollcall_singletons_running)
         for: 10m
         labels:

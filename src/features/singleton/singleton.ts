@@ -143,7 +143,8 @@ export class Candidate<T> implements Singleton {
       return undefined;
     // All nodes are candidates for a single singleton, and only one may count it.
     if (family === undefined && others.some((other) => other.pid < this.#member.pid)) return undefined;
-    return this.#failures > 0 || (stops === true && pid !== undefined) ? "failing" : "waiting";
+    const hasFailed = this.#failures > 0 || this.#others().some(({ meta }) => meta.failed !== undefined);
+    return hasFailed || (stops === true && pid !== undefined) ? "failing" : "waiting";
   }
 
   get leaving(): AbortSignal {

@@ -123,9 +123,9 @@ const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: read
   ),
   ["the cluster is split", { [UP_A]: "2x9 1x30", [UP_B]: "2x9 1x30" }, ["ClusterSplit"]],
   ["lease servers are down", { [REACHED]: "3x9 1x30" }, ["NoLeaseMajority"]],
-  ["a job cannot start", { [FAILING]: "0x9 1x30" }, ["JobsFailing"]],
+  ["jobs cannot start", { [FAILING]: "0x9 2x30" }, ["JobsFailing"]],
   ["jobs fail between scrapes", { [FAILING]: ZERO, [RESTARTS]: APPEARS }, ["JobsFailing"]],
-  ["a job fails now and then", { [FAILING]: "0x15 1 0x24", [RESTARTS]: "0+1x40" }, []],
+  ["jobs fail now and then", { [FAILING]: "1x40", [RESTARTS]: "0+1x40" }, []],
   ["keys lack room", { 'rollcall_singletons_waiting{$a,family="feed"}': "0x9 4x30" }, ["JobsWaiting"]],
   ["mailboxes are full", { [FULL]: "0x9 1+1x30" }, ["MailboxesFull"]],
   [

@@ -1,5 +1,8 @@
 import type { PlannedHost } from "./planned-host.ts";
 
+/** A node that crashes within this many times `rebalanceAfterMs` of its start is taken to be in a crash loop. */
+const CRASH_LOOP_PERIODS = 5;
+
 export interface HostLoad {
   readonly host: PlannedHost;
   /** A key that is not settled counts only against getting more jobs, so that a restart moves no other job. */
@@ -41,8 +44,9 @@ export class JobBalance {
     for (const host of changed) {
       const steadyAtMs = this.#steadyAtMs.get(host);
       this.#steadyAtMs.delete(host);
-      if (usable.includes(host)) this.#steadyAtMs.set(host, isFirstView ? nowMs : laterMs);
-      if (steadyAtMs !== undefined && nowMs < steadyAtMs)
+      if (usable.includes(host)) this.#steadyAtMs.set(host, isFirstView ? Number.NEGATIVE_INFINITY : laterMs);
+      const probationMs = host.state === "leaving" ? 0 : (CRASH_LOOP_PERIODS - 1) * this.#afterMs;
+      if (steadyAtMs !== undefined && nowMs < steadyAtMs + probationMs)
         this.#expectsRestartUntilMs = laterMs + this.#afterMs;
       else if (steadyAtMs !== undefined || nowMs >= this.#expectsRestartUntilMs) this.#beginsAtMs = laterMs;
     }

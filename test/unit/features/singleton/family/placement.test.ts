@@ -1,7 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { JobBalance } from "../../../../../src/features/singleton/family/balance.ts";
 import { JobPlacement, type Order } from "../../../../../src/features/singleton/family/placement.ts";
 import type { HostView } from "../../../../../src/features/singleton/family/planned-host.ts";
+import { PlannedHost } from "../../../../../src/features/singleton/family/planned-host.ts";
 import type { CandidateView } from "../../../../../src/features/singleton/family/planned-job.ts";
 
 const REBALANCE_AFTER_MS = 30_000;
@@ -224,6 +226,21 @@ test.each([0, 20_000])("a crash loop with pauses of %i ms does not block the bal
     model.wait(downMs);
   }
   expect([model.counts, model.addedKeys.length]).toEqual([[4, 4, 4], 8]);
+});
+
+test("a node that crashes as soon as it takes part does not postpone the balance", () => {
+  const balance = new JobBalance(30_000);
+  const hostOf = (id: string) => new PlannedHost({ id, node: id, state: "usable" });
+  const [full, empty, crashing, restarted] = [hostOf("a"), hostOf("b"), hostOf("c"), hostOf("d")];
+  balance.hostsChanged([full, empty], [full, empty], 0);
+  balance.hostsChanged([crashing], [full, empty, crashing], 1_000);
+  balance.hostsChanged([crashing], [full, empty], 33_000);
+  balance.hostsChanged([restarted], [full, empty, restarted], 35_000);
+  const loads = [
+    { host: full, settled: 9, all: 9, moves: 0 },
+    { host: empty, settled: 0, all: 0, moves: 0 },
+  ];
+  expect([...balance.moves(loads, 36_000)]).toEqual([[full, empty]]);
 });
 
 const EVENTS = {

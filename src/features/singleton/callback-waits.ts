@@ -75,16 +75,16 @@ export async function awaitCallback<R>(
 export async function abandonAfterFailure(
   { core, log, member, name }: CallbackOwner,
   started: Promise<void>,
-  run: Pick<SingletonRun<unknown>, "failCalled" | "failure">,
+  run: Pick<SingletonRun<unknown>, "failure">,
+  stopping: AbortSignal,
 ): Promise<void> {
-  if (!(await Promise.race([started, run.failCalled.promise.then(() => true)]))) return;
-  // A run that was already leaving keeps its longer grace.
-  const graceMs = run.failure === undefined ? START_GRACE_MS : HANDLER_GRACE_MS;
+  await untilAborted(stopping, started);
+  if (run.failure === undefined) return started;
   const waitEnded = new AbortController();
   const endOfWait = untilAborted(member.signal, untilAborted(waitEnded.signal, started));
-  if (await core.drainDeadline.wait("stopCallbacks", graceMs, endOfWait)) return started;
+  if (await core.drainDeadline.wait("stopCallbacks", HANDLER_GRACE_MS, endOfWait)) return started;
   // Otherwise each abandoned `start` would leave a listener on the member's signal.
   waitEnded.abort();
   log.warn({ singleton: name }, ABANDONED_WARNING);
-  throw run.failure?.error ?? new Error("The job called fail() during start.");
+  throw run.failure.error;
 }

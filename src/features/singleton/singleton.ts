@@ -396,7 +396,7 @@ export class Candidate<T> implements Singleton {
         signal.aborted ||
         this.#status.family !== undefined ||
         this.#others().some(({ meta }) => meta?.failed === undefined);
-      const work = abandonAfterFailure(this.#owner, started, role);
+      const work = abandonAfterFailure(this.#owner, started, role, signal);
       await awaitCallback(this.#owner, "start", work, hold, mayGiveUp);
       hasStarted = true;
       return { unusedState: signal.aborted ? state : undefined };

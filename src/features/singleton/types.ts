@@ -20,10 +20,9 @@ export interface Role<T> {
 export interface SingletonRole<T> extends Role<T> {
   /**
    * Ends this run, for example because its connection has closed: `signal` aborts, `stop` runs, the error is logged, and the job starts
-   * again. That takes about a second, and up to a minute after quick repeats.
+   * again. That takes about a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
    *
-   * A `start` that has not returned 10 s later is abandoned, and its `handed` goes to the next run. Once `signal` has aborted,
-   * `fail` does nothing but abandon such a `start`, after 30 s.
+   * A `start` that has not returned 10 s later is abandoned, and its `handed` goes to the next run.
    */
   readonly fail: (error?: unknown) => void;
 }

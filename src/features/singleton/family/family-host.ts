@@ -32,8 +32,11 @@ const ANNOUNCE = { minMs: 500, roundTrips: 4 } as const;
 /** How often a host checks its lease servers, and whether it has missed a list. */
 const CHECK_MS = 1_000;
 const LEAVE_POLL_MS = 20;
-/** A `stop` that takes this share of the time left to leave may need all the rest, and so may those that have not begun. */
-const SLOW_STOP_SHARE = 1 / 25;
+/**
+ * A `stop` that takes this share of the time left to leave may need all the rest, and so may those that have not begun. Once one has
+ * finished, the others may only be queueing for a connection. Stopping all jobs would then make their calls time out.
+ */
+const SLOW_STOP_SHARE = { first: 1 / 10, later: 1 / 4 } as const;
 
 const FULL_WARNING = "This node was given a job of a family of singletons, but has reached maxJobsPerNode.";
 const LOST_WARNING =
@@ -186,9 +189,8 @@ export class FamilyHost<T> implements SingletonFamily {
     const beganAtMs = monotonicNow(clock);
     const leftMs = (): number =>
       (drainDeadline.isSet ? drainDeadline.endsAtMs : beganAtMs + limits.drainMs) - monotonicNow(clock);
-    const slowestStopMs = this.#timeStops();
-    const hasTime = (): boolean =>
-      monotonicNow(clock) - beganAtMs < leftMs() && slowestStopMs() < leftMs() * SLOW_STOP_SHARE;
+    const neededMs = this.#timeStops();
+    const hasTime = (): boolean => monotonicNow(clock) - beganAtMs < leftMs() && neededMs() < leftMs();
     const hasOthers = (): boolean => this.#process.alive && this.#stayingHosts().length > 0;
     // A node that has only just joined must be known when this node's jobs are placed.
     const isReplaced =
@@ -209,9 +211,10 @@ export class FamilyHost<T> implements SingletonFamily {
     this.#process.exit();
   }
 
-  /** Returns a function to poll, which returns the longest time that it has seen a withdrawn job stopping. */
+  /** Returns a function to poll, which returns the time to reserve for the remaining jobs, by the slowest `stop` so far. */
   #timeStops(): () => number {
     const seenAtMs = new WeakMap<Candidate<T>, number>();
+    const jobs = this.#candidates.size + this.#leavers.size;
     let slowestMs = 0;
     return () => {
       const nowMs = monotonicNow(this.#context.core.clock);
@@ -226,7 +229,9 @@ export class FamilyHost<T> implements SingletonFamily {
         seenAtMs.set(candidate, sinceMs);
         slowestMs = Math.max(slowestMs, nowMs - sinceMs);
       }
-      return slowestMs;
+      return (
+        slowestMs / SLOW_STOP_SHARE[this.#candidates.size + this.#leavers.size < jobs ? "later" : "first"]
+      );
     };
   }
 

@@ -59,19 +59,6 @@ describe.each([false, true])("with strict: %s", (strict) => {
     }),
   );
 
-  test("a start that calls fail() during a move and hangs is abandoned", { tags: "slow" }, () =>
-    run(async (sim, [node]) => {
-      const hang: Start = ({ fail, signal }) => new Promise(() => signal.addEventListener("abort", fail));
-      await node.singleton("job", () => () => "state", { strict }).ready();
-      node.singleton("job", hang, { strict, replace: true });
-      await sim.sleep(2_000);
-      const states: unknown[] = [];
-      node.singleton("job", ({ handed }) => void states.push(handed), { strict, replace: true });
-      await sim.sleep(33_000);
-      expect(states).toEqual(["state"]);
-    }),
-  );
-
   test("S3: a drain hands over to a node in a long backoff", { tags: "slow" }, () =>
     run(
       async (sim, [a, b]) => {

@@ -32,6 +32,7 @@ export class JobBalance {
     const ofHosts = Array.from(this.#steadyAtMs, ([host, atMs]) => [
       atMs,
       host.avoidUntilMs,
+      host.pausedUntilMs,
       host.quarantinedUntilMs,
     ]);
     return [this.#beginsAtMs ?? 0, ...ofHosts.flat()];
@@ -57,7 +58,9 @@ export class JobBalance {
     if (nowMs < (this.#beginsAtMs ?? 0)) return;
     const shares = sharesOf(this.#participants(loads, nowMs));
     for (;;) {
-      const free = shares.filter(({ load }) => load.moves < this.#concurrentMoves);
+      const free = shares.filter(
+        ({ load }) => load.moves < this.#concurrentMoves && load.host.pausedUntilMs <= nowMs,
+      );
       const [source] = free
         .flatMap(({ load, share }) => (load.settled > share ? load : []))
         .sort((a, b) => b.settled - a.settled);

@@ -286,7 +286,8 @@ export class JobPlacement {
   #choose(key: string, failedOn: readonly PlannedHost[], nowMs: number): PlannedHost | undefined {
     // When jobs fail everywhere, they must not pile up on the last host that is not in quarantine.
     const isAvoided = (host: PlannedHost): boolean =>
-      host.avoidUntilMs > nowMs || (failedOn.length === 0 && host.quarantinedUntilMs > nowMs);
+      Math.max(host.avoidUntilMs, host.pausedUntilMs) > nowMs ||
+      (failedOn.length === 0 && host.quarantinedUntilMs > nowMs);
     const costOf = (host: PlannedHost): number =>
       (2 * (failedOn.indexOf(host) + 1) + Number(isAvoided(host))) * (this.#owners.size + 1) + host.keys.size;
     let best: PlannedHost | undefined;
@@ -336,6 +337,7 @@ export class JobPlacement {
     const former = this.#owners.get(key);
     if (former === owner) return;
     former?.keys.delete(key);
+    former?.slowStarts.delete(key);
     former?.failedAtMs.delete(key);
     if (this.#options.candidatesOf(key).some(({ host, keeps }) => host === former?.id && !keeps))
       former?.outgoing.add(key);

@@ -4,6 +4,10 @@ import { exponentialBackoff } from "../../../kernel/random.ts";
 const AVOID_MS = { first: 60_000, last: 3_600_000 } as const;
 /** The same for jobs that run for a while before they fail. It is longer, because each trial costs many jobs minutes. */
 const QUARANTINE_MS = { first: 600_000, last: AVOID_MS.last } as const;
+/** A job that has not started this long after its move began is taken to hang. */
+const HANG_MS = 120_000;
+/** A pause for a slow `start` ends this long after the last step that has renewed it. */
+const PAUSE_MS = 2_000;
 
 export interface HostView {
   readonly id: string;
@@ -30,6 +34,10 @@ export class PlannedHost {
   /** The keys that have just moved here for balance, and when the last one did. */
   readonly arrivals = new Set<string>();
   arrivedAtMs = 0;
+  /** The keys that moved here for balance, and whose `start` is overdue. */
+  readonly slowStarts = new Set<string>();
+  /** Until then it gets no further jobs, but keeps its share of the balance. */
+  pausedUntilMs = 0;
   /** A key that came here because it had failed to start elsewhere. It is the first to move for balance. */
   displaced: string | undefined;
   failedMoves = 0;
@@ -54,6 +62,16 @@ export class PlannedHost {
     const own = Number(this.keys.has(key));
     if (this.room + own > 0) return true;
     return this.keys.size - own < this.maxJobs && this.siblings.some(({ outgoing }) => outgoing.has(key));
+  }
+
+  /** Holds further jobs back while an arrival starts, for a time that grows with each `start` that hangs here. */
+  awaitStart(key: string, sinceMs: number, nowMs: number): void {
+    this.slowStarts.add(key);
+    const hangsForMs = nowMs - sinceMs - HANG_MS;
+    if (hangsForMs >= exponentialBackoff(AVOID_MS, this.slowStarts.size - 1)) return;
+    this.arrivedAtMs = nowMs;
+    this.pausedUntilMs = nowMs + PAUSE_MS;
+    if (hangsForMs >= 0) this.avoidUntilMs = Math.max(this.avoidUntilMs, this.pausedUntilMs);
   }
 
   avoid(nowMs: number): void {

@@ -35,7 +35,7 @@ export interface Unsettled {
   failure?: "isolated" | "relapse" | undefined;
   hasRelapsed?: boolean;
   runsSinceMs?: number | undefined;
-  /** True if the key does not count as load, because it keeps failing or its `start` hangs. */
+  /** True if the key does not count as load, because it keeps failing or hangs in a `start` that follows no handover. */
   isStuck: boolean;
 }
 
@@ -57,12 +57,16 @@ export function track(
     job.failedAtMs = nowMs;
   }
   const isOverdue = nowMs - job.sinceMs >= MOVE_MS;
-  job.isStuck = job.failures >= LOCAL_ATTEMPTS || (own?.phase === "starting" && isOverdue);
+  const isSlow = own?.phase === "starting" && isOverdue;
+  // A job that was handed over stays load, or further jobs would follow it and then have to move back.
+  job.isStuck = job.failures >= LOCAL_ATTEMPTS || (isSlow && job.releasedAtMs === undefined);
+  if (!isSlow) owner.slowStarts.delete(key);
   if (own?.phase === "running" || job.isStuck || isOverdue) job.movesFrom = undefined;
   if (!owner.arrivals.has(key)) return;
   if (job.failures >= LOCAL_ATTEMPTS) owner.avoid(nowMs);
-  else if (job.isStuck || own?.phase === "failed") {
-    // No further job follows until this one has been retried, or its `start` has returned.
+  else if (isSlow) owner.awaitStart(key, job.sinceMs, nowMs);
+  else if (own?.phase === "failed") {
+    // No further job follows until this one has been retried.
     owner.avoidUntilMs = Math.max(owner.avoidUntilMs, nowMs + 2 * BACKOFF_MS.first);
     owner.arrivedAtMs = nowMs;
   }

@@ -274,6 +274,28 @@ test("maxJobsPerNode: a kept state survives the drain of its keeper", { tags: "s
   }),
 );
 
+test("maxJobsPerNode: a warning counts the waiting keys every minute", () => {
+  const warnings: unknown[] = [];
+  const logger = {
+    debug() {},
+    info() {},
+    error() {},
+    warn: (...line: unknown[]) => void warnings.push(line),
+  };
+  return run(
+    async (sim, [a]) => {
+      a.singletons("feed", () => {}, { keys: keysUpTo(3), maxJobsPerNode: 1 });
+      await sim.sleep(70_000);
+      const line = [
+        { singletons: "feed", waiting: 2, maxJobsPerNode: 1 },
+        expect.stringContaining("wait for room"),
+      ];
+      expect(warnings).toMatchObject([line, line]);
+    },
+    { nodes: 1, options: { logger } },
+  );
+});
+
 test("maxJobsPerNode: a failing job is retried in a full cluster", () =>
   run(
     async (sim, [a]) => {

@@ -7,7 +7,7 @@ import { PlannedHost } from "../../../../../src/features/singleton/family/planne
 import type { CandidateView } from "../../../../../src/features/singleton/family/planned-job.ts";
 
 const REBALANCE_AFTER_MS = 30_000;
-const MAX_STEPS = 1_000;
+const MAX_STEPS = 3_000;
 
 const sum = (counts: readonly number[]): number => counts.reduce((a, b) => a + b, 0);
 const spread = (counts: readonly number[]): number => Math.max(...counts) - Math.min(...counts);
@@ -21,6 +21,9 @@ class Model {
   /** The keys whose `start` never returns. */
   readonly hanging = new Set<string>();
   readonly limits = new Map<string, number>();
+  /** How long after its `add` a job runs. */
+  startMs = (_host: string, _key: string): number => 0;
+  readonly #runsAtMs = new Map<string, number>();
   visits = 0;
   #placement: JobPlacement | undefined;
   #nowMs = 0;
@@ -117,15 +120,17 @@ class Model {
     if (kind === "release") expect(others).not.toEqual([]);
     if (kind === "add") expect(this.hosts.get(host)).toMatch(/usable|impaired/);
     this.candidates.set(key, kind === "add" ? [...others, host] : others);
+    if (kind === "add") this.#runsAtMs.set(host + key, this.#nowMs + this.startMs(host, key));
     this.obeyed.push(order);
   }
 
   #viewsOf(key: string): CandidateView[] {
-    const phase = this.hanging.has(key) ? "starting" : "running";
+    const phaseOn = (host: string) =>
+      this.hanging.has(key) || this.#nowMs < (this.#runsAtMs.get(host + key) ?? 0) ? "starting" : "running";
     this.visits += 1;
     return this.hostsOf(key).map((host, index) => ({
       host,
-      phase: index > 0 ? "waiting" : phase,
+      phase: index > 0 ? "waiting" : phaseOn(host),
       failures: 0,
     }));
   }
@@ -207,6 +212,24 @@ test("concurrentMoves limits each host's moves, and adds none", () => {
   expect(model.addedKeys).toHaveLength(5);
   expect(model.run().counts).toEqual([11, 10, 10, 10]);
   expect(model.addedKeys).toHaveLength(20);
+});
+
+test("slow moves do not overshoot", () => {
+  const model = new Model([12, 0, 0], 0, false, 2);
+  model.startMs = (host) => (host === "h13" ? 40_000 : 0);
+  expect([model.run().counts, model.addedKeys.length]).toEqual([[4, 4, 4], 8]);
+});
+
+test("J8: one start that hangs does not keep a new host empty", () => {
+  const model = new Model([8, 0], 0);
+  model.startMs = (_, key) => (key === "k1" ? Number.POSITIVE_INFINITY : 0);
+  expect(model.run(200_000).counts).toEqual([4, 4]);
+});
+
+test("J8: a host on which every start hangs gets jobs ever more slowly", () => {
+  const model = new Model([12, 0, 0], 0);
+  model.startMs = (host) => (host === "h13" ? Number.POSITIVE_INFINITY : 0);
+  expect(model.run(400_000).counts).toEqual([5, 2, 5]);
 });
 
 test("hosts with different limits are balanced, and waiting keys cost no steps", () => {

@@ -1,5 +1,5 @@
 import type { ClusterNode, Scope } from "../index.ts";
-import { anyAborted } from "./any-aborted.ts";
+import { anyAborted } from "../kernel/any-aborted.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";

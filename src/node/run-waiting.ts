@@ -10,7 +10,7 @@ interface WaitingCall {
   readonly options: WaitingOptions | undefined;
   /** The timeout if `options` has none. Default: `limits.registerMs`. */
   readonly defaultMs?: number;
-  readonly subject?: string;
+  readonly subject?: string | undefined;
 }
 
 /** Runs a public method that waits. Checks that the node is open and the options are valid, and gives errors the caller's stack. */

@@ -1,9 +1,9 @@
 import { busOf, familiesOf, objectTypesOf, singletonsOf } from "../../api/inside.ts";
 import { type ClusterNode, startNode } from "../../index.ts";
+import { anyAborted } from "../../kernel/any-aborted.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
-import { anyAborted } from "../any-aborted.ts";
 import type { Environment } from "../environment.ts";
 import { leaseTtlOf, openLeases } from "../leases.ts";
 import { oneOffName } from "../open-node.ts";

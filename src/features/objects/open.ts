@@ -72,7 +72,9 @@ export function openObjects(
     hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
     isFinishingWork: () =>
       core.drainDeadline.isSet &&
-      (core.counts.singletons > 0 || core.processes.hasUserWork || services().isFinishingWork),
+      (core.counts.singletons + core.counts.locks > 0 ||
+        core.processes.hasUserWork ||
+        services().isFinishingWork),
     callsService: () => services().hasOpenCalls,
     isConnected: () => outbox.isFlowing,
     hasLeases: leases !== undefined,

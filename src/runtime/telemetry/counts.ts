@@ -101,5 +101,7 @@ export class Counts {
   /** How many singletons this node is a candidate for. `singletonsRunning` counts those that run here. */
   singletons = 0;
   singletonsRunning = 0;
+  /** The calls of `withLock` that wait or run. */
+  locks = 0;
   bugs = 0;
 }

@@ -1,0 +1,102 @@
+import { anyAborted } from "../../kernel/any-aborted.ts";
+import { InvalidArgumentError, LeaseLostError, NameTakenError } from "../../kernel/errors/errors.ts";
+import { compareText } from "../../kernel/ids.ts";
+import { checkText } from "../../kernel/validation/text.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import { remainderOf, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { checkSpawnOptions } from "../arguments.ts";
+import { type NodeCore, spawnProcess } from "../core.ts";
+import type { Lease, Lock, MultiLock } from "./types.ts";
+
+/** All requests take their names in this order, so they cannot wait for each other in a cycle. @throws InvalidArgumentError */
+export function sortedNames(given: unknown): readonly string[] {
+  if (!Array.isArray(given)) return [checkText(given, "name")];
+  if (given.length === 0) throw new InvalidArgumentError("names", given, "an array of at least one name");
+  return [...new Set(Array.from(given, (name, index) => checkText(name, `names[${index}]`)))].sort(
+    compareText,
+  );
+}
+
+/** The process and the leases of one `withLock`. A drain waits from `acquire` until `end`. */
+export class LockRequest {
+  readonly #core: NodeCore;
+  readonly #leases = new Map<string, Lease>();
+  #process: LocalProcess | undefined;
+
+  constructor(core: NodeCore) {
+    this.#core = core;
+  }
+
+  /** @returns false if `register` finds a name taken */
+  async acquire(
+    names: readonly string[],
+    wait: WaitOptions,
+    register: (name: string, process: LocalProcess, wait: WaitOptions) => Promise<Lease>,
+  ): Promise<boolean> {
+    const core = this.#core;
+    const remainder = remainderOf(core.clock, wait);
+    this.#process = spawnProcess(core, checkSpawnOptions(undefined, undefined, 1));
+    core.counts.locks += 1;
+    try {
+      for (;;) {
+        for (const name of names)
+          this.#leases.set(name, await register(name, this.#process, { ...remainder(), subject: name }));
+        if (this.#lost() === undefined) return true;
+        // A name was lost during the wait for another. Taking only that one again would break the order.
+        await this.#release();
+        this.#leases.clear();
+      }
+    } catch (error) {
+      if (error instanceof NameTakenError) return false;
+      // A node that stops ends the process first, of which the caller knows nothing.
+      core.checkOpen();
+      throw error;
+    }
+  }
+
+  /** Returns the callback's argument. Its signal is lazy, because aborting one is a large part of the cost of a lock. */
+  lockOf(name: string | readonly string[]): Lock | MultiLock {
+    const leases = this.#leases;
+    let signal: AbortSignal | undefined;
+    const tokenOf = (wanted: string): bigint => {
+      const lease = leases.get(wanted);
+      if (lease === undefined)
+        throw new InvalidArgumentError("name", wanted, "one of the names of this lock");
+      return lease.token;
+    };
+    const lock: MultiLock & { token?: bigint } = {
+      tokenOf,
+      isHeld: () => this.#lost() === undefined,
+      get signal() {
+        signal ??= typeof name === "string" ? leases.get(name)?.signal : undefined;
+        signal ??= anyAborted(...Array.from(leases.values(), (lease) => lease.signal));
+        return signal;
+      },
+    };
+    if (typeof name === "string") lock.token = tokenOf(name);
+    return lock;
+  }
+
+  /** @throws LeaseLostError, also if the node has stopped: either way, the work may have run without its lock */
+  checkHeld(): void {
+    const lost = this.#lost();
+    if (lost !== undefined) throw new LeaseLostError(lost.name, lost.token);
+  }
+
+  /** Never rejects. */
+  async end(): Promise<void> {
+    if (this.#process === undefined) return;
+    await this.#release();
+    this.#process.exit();
+    this.#core.counts.locks -= 1;
+  }
+
+  #lost(): Lease | undefined {
+    for (const lease of this.#leases.values()) if (!lease.isHeld()) return lease;
+    return undefined;
+  }
+
+  #release(): Promise<unknown> {
+    return Promise.all(Array.from(this.#leases.values(), (lease) => lease.release()));
+  }
+}

@@ -1,0 +1,68 @@
+import { once } from "node:events";
+import { beforeAll, describe, expect, test } from "vitest";
+import { embeddedBus, type NodeOptions, natsBus, startNode } from "../../../src/index.ts";
+import { jetstreamLeases } from "../../../src/jetstream.ts";
+import { redisLeases } from "../../../src/redis.ts";
+import { eventually } from "../../support/eventually.ts";
+import { freePort } from "../../support/network/free-port.ts";
+import { NatsServer } from "../../support/servers/nats-server.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
+
+let nats: NatsServer;
+let redis: RedisServer;
+let port: number;
+
+beforeAll(async () => {
+  [nats, redis, port] = await Promise.all([
+    NatsServer.start({ jetstream: true }),
+    RedisServer.start(),
+    freePort(),
+  ]);
+  return () => Promise.all([nats, redis].map((server) => server[Symbol.asyncDispose]()));
+});
+
+const SERVERS: Record<string, () => Pick<NodeOptions, "bus" | "leases">> = {
+  Redis: () => ({
+    bus: natsBus({ servers: nats.url }),
+    leases: redisLeases([redis.url], { ttlMs: 3_000 }),
+  }),
+  JetStream: () => ({
+    bus: natsBus({ servers: nats.url }),
+    leases: jetstreamLeases({ servers: nats.url, replicas: 1 }),
+  }),
+  "the embedded bus": () => ({ bus: embeddedBus({ port }) }),
+};
+
+describe.each(Object.entries(SERVERS))("withLock on %s", (_, optionsOf) => {
+  const logger = { debug() {}, info() {}, warn() {}, error: console.error };
+  const start = () => startNode({ cluster: "locks", logger, ...optionsOf() });
+
+  test("K1, K2, K3, K4, K5, K6, K7, K8, K9: locks of a scope exclude each other, through a drain and a stop", async () => {
+    await using a = await start();
+    await using b = await start();
+    const [{ strictNames: ofA }, { strictNames: ofB }] = await Promise.all([
+      a.scope("bank"),
+      b.scope("bank"),
+    ]);
+    const { processes } = a.stats();
+    const { drained, next, token } = await ofA.withLock(["y", "x"], async ({ tokenOf }) => {
+      expect(await ofB.lookup("y")).toMatchObject({ token: tokenOf("y") });
+      expect(await ofB.withLock("x", () => "ran", { ifAvailable: true })).toBeUndefined();
+      expect(await b.strictNames.withLock("x", () => "ran")).toBe("ran");
+      const drained = b.drain();
+      const next = ofB.withLock("x", (lock) => lock.token);
+      await expect(ofA.withLock("y", () => {}, { timeoutMs: 500 })).rejects.toMatchObject({
+        code: "TIMEOUT",
+      });
+      return { drained, next, token: tokenOf("x") };
+    });
+    expect(await next).toBeGreaterThan(token);
+    await drained;
+    expect(a.stats()).toMatchObject({ processes, leases: { held: 0, waiting: 0 } });
+
+    const cutOff = ofA.withLock("x", ({ signal }) => once(signal, "abort")).catch((error) => error);
+    await eventually(() => a.stats().leases.held === 1);
+    await a.stop();
+    expect(await cutOff).toMatchObject({ code: "LEASE_LOST" });
+  });
+});

@@ -13,8 +13,8 @@ const codeOf = (result: Promise<unknown>) =>
     ({ code }) => code,
   );
 
-function run(workload: (sim: Simulation, a: ClusterNode, b: ClusterNode) => Promise<void>) {
-  return simulate({
+async function run(workload: (sim: Simulation, a: ClusterNode, b: ClusterNode) => Promise<void>) {
+  await simulate({
     seeds: 1,
     nodes: 2,
     options: { logger },

@@ -4,6 +4,7 @@ import { JobBalance } from "./balance.ts";
 import { type HostView, PlannedHost } from "./planned-host.ts";
 import {
   type CandidateView,
+  hasRecovered,
   holds,
   MOVE_MS,
   newUnsettled,
@@ -308,10 +309,11 @@ export class JobPlacement {
         { host, settled: host.keys.size, all: host.keys.size, moves: 0 },
       ]),
     );
-    for (const [key, { isStuck, movesFrom }] of this.#unsettled) {
+    for (const [key, job] of this.#unsettled) {
+      const { isStuck, movesFrom } = job;
       const load = loads.get(this.#owners.get(key) as PlannedHost);
       if (load === undefined) continue;
-      load.settled -= 1;
+      if (!hasRecovered(job, nowMs)) load.settled -= 1;
       if (isStuck) load.all -= 1;
       if (movesFrom === undefined) continue;
       for (const each of [load, loads.get(movesFrom)]) if (each !== undefined) each.moves += 1;
@@ -322,7 +324,8 @@ export class JobPlacement {
   #moveOne(from: PlannedHost, to: PlannedHost, nowMs: number): void {
     const { displaced = "" } = from;
     for (const key of from.keys.has(displaced) && !this.#unsettled.has(displaced) ? [displaced] : from.keys) {
-      if (this.#unsettled.has(key)) continue;
+      const known = this.#unsettled.get(key);
+      if (known !== undefined && (!hasRecovered(known, nowMs) || known.failedOn.includes(to))) continue;
       to.arrivals.add(key);
       to.arrivedAtMs = nowMs;
       const job = { ...newUnsettled(nowMs), movesFrom: from };

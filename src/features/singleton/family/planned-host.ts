@@ -64,11 +64,11 @@ export class PlannedHost {
     return this.keys.size - own < this.maxJobs && this.siblings.some(({ outgoing }) => outgoing.has(key));
   }
 
-  /** Holds further jobs back while an arrival starts, for a time that grows with each `start` that hangs here. */
+  /** Holds further jobs back while an arrival starts. One `start` that hangs may be the key's fault, but two are the host's. */
   awaitStart(key: string, sinceMs: number, nowMs: number): void {
     this.slowStarts.add(key);
     const hangsForMs = nowMs - sinceMs - HANG_MS;
-    if (hangsForMs >= exponentialBackoff(AVOID_MS, this.slowStarts.size - 1)) return;
+    if (hangsForMs >= AVOID_MS.first && this.slowStarts.size === 1) return;
     this.arrivedAtMs = nowMs;
     this.pausedUntilMs = nowMs + PAUSE_MS;
     if (hangsForMs >= 0) this.avoidUntilMs = Math.max(this.avoidUntilMs, this.pausedUntilMs);

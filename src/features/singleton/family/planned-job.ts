@@ -1,4 +1,4 @@
-import { BACKOFF_MS, LOCAL_ATTEMPTS } from "../backoff.ts";
+import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "../backoff.ts";
 import type { PlannedHost } from "./planned-host.ts";
 
 /** A move for balance that takes longer no longer holds up the next one. */
@@ -70,6 +70,11 @@ export function track(
     owner.avoidUntilMs = Math.max(owner.avoidUntilMs, nowMs + 2 * BACKOFF_MS.first);
     owner.arrivedAtMs = nowMs;
   }
+}
+
+/** True if the job runs well after a relapse. It is unsettled only to remember where it failed, and may move for balance. */
+export function hasRecovered({ hasRelapsed, runsSinceMs }: Unsettled, nowMs: number): boolean {
+  return hasRelapsed === true && runsSinceMs !== undefined && nowMs - runsSinceMs >= STABLE_RUN_MS;
 }
 
 export function newUnsettled(sinceMs: number): Unsettled {

@@ -422,3 +422,17 @@ test("a definition types the handler, and its handle reaches the jobs", () =>
     await feeds.refresh();
     expect(await a.names.of(Feed).call("ab", 2)).toBe("abab");
   }));
+
+test("J4: a node that joins after all jobs kept failing gets its share", { tags: "slow" }, () =>
+  run(async (sim, [a, b, c]) => {
+    const feeds = new Feeds({ keys: keysUpTo(6) });
+    await feeds.joinAll([a, b]);
+    for (let round = 0; round < 4; round += 1) {
+      await sim.sleep(12_000);
+      for (const { fail } of feeds.runs) fail();
+    }
+    await feeds.joinAll([c]);
+    await sim.sleep(45_000);
+    expect(feeds.counts([a, b, c])).toEqual([2, 2, 2]);
+  }),
+);

@@ -226,10 +226,10 @@ test("J8: one start that hangs does not keep a new host empty", () => {
   expect(model.run(200_000).counts).toEqual([4, 4]);
 });
 
-test("J8: a host on which every start hangs gets jobs ever more slowly", () => {
+test("J8: a host on which every start hangs gets only two jobs", () => {
   const model = new Model([12, 0, 0], 0);
   model.startMs = (host) => (host === "h13" ? Number.POSITIVE_INFINITY : 0);
-  expect(model.run(400_000).counts).toEqual([5, 2, 5]);
+  expect(model.run(700_000).counts).toEqual([5, 2, 5]);
 });
 
 test("hosts with different limits are balanced, and waiting keys cost no steps", () => {

@@ -10,6 +10,12 @@ export const WAITERS_PER_NAME = 10_000;
  */
 export const RESERVATION_MS = 250;
 
+/**
+ * The time that a waiter for an overloaded name must have left to become the first of its node: `share` of its timeout, but at
+ * most `maxMs`. With less, handovers fail on busy nodes and with distant servers. With more, more waiters are overtaken.
+ */
+export const HANDOVER = { share: 0.5, maxMs: 1_000 } as const;
+
 /** The highest token. Every store and language can represent integers up to this value. As microseconds, it is the year 2255. */
 export const MAX_TOKEN = Number.MAX_SAFE_INTEGER;
 

@@ -1,5 +1,5 @@
 import { hashText } from "../../kernel/hash.ts";
-import { POLL_MS } from "../limits.ts";
+import { HANDOVER, POLL_MS } from "../limits.ts";
 import { type AcquireResult, ownerOf } from "../requests.ts";
 import { Ballot, type BallotWin } from "./ballot.ts";
 import { Command, type CommandPort } from "./command.ts";
@@ -39,6 +39,10 @@ export class Acquisition extends Command implements LocalWaiter {
   /** True while the servers agree on the ticket, and the command only waits for its next poll. */
   #isIdle = false;
   #isMyTurn = false;
+  /** True from `yourTurn` until the servers report another holder. */
+  #isInHandover = false;
+  /** True while the command has left the servers' queues in favor of later waiters. */
+  #isSuspended = false;
 
   constructor(port: CommandPort, claim: number, options: AcquisitionOptions) {
     super(port, options.command, options.name, options.timeoutMs);
@@ -52,6 +56,7 @@ export class Acquisition extends Command implements LocalWaiter {
   yourTurn(): void {
     if (this.hasEnded) return;
     this.#isMyTurn = true;
+    this.#isInHandover = true;
     this.#tries = 0;
     this.#slot?.prioritize();
     if (this.#slot === undefined) this.attempt();
@@ -61,13 +66,35 @@ export class Acquisition extends Command implements LocalWaiter {
     if (this.#isIdle) this.wakeAfter(this.#pollMs(0, true), () => this.attempt());
   }
 
+  get hasMissedTurn(): boolean {
+    return this.#isInHandover && this.remainingMs <= 0;
+  }
+
+  get isAboutToTimeOut(): boolean {
+    return this.remainingMs < Math.min(HANDOVER.maxMs, HANDOVER.share * this.#options.timeoutMs);
+  }
+
+  suspend(): void {
+    this.giveUp();
+    this.cancelWake();
+    this.#isIdle = false;
+    this.#isSuspended = true;
+  }
+
+  resume(): void {
+    this.#isSuspended = false;
+    this.attempt();
+  }
+
   protected giveUp(): void {
+    if (this.#isSuspended) return;
     this.#ballot?.giveUp(true);
     this.#releaseSlot();
-    if (this.isWaiting) this.port.leaveQueue(this.name, this.claim);
+    if (this.isWaiting) this.port.leaveQueue(this.name, this.claim, !this.#isIdle);
   }
 
   attempt(): void {
+    if (this.#isSuspended) return;
     this.cancelWake();
     this.#isIdle = false;
     const isUrgent = this.#isMyTurn || !this.#options.wait;
@@ -172,6 +199,7 @@ export class Acquisition extends Command implements LocalWaiter {
       return;
     }
     this.#isIdle = true;
+    if (next.length === 0) this.#isInHandover = false;
     const isFirst = this.port.waiters.first(this.name) === this;
     const pollMs = this.#pollMs(ahead, isFirst);
     // Only the first waiter watches for the end of the holder's session, or of the reservation.

@@ -22,7 +22,7 @@ export interface CommandPort {
   readonly window: BallotWindow;
   readonly waiters: LocalWaiters;
   /** Takes the claim out of the servers' queues, and notifies the next waiter. */
-  leaveQueue(name: string, claim: number): void;
+  leaveQueue(name: string, claim: number, hadTurn: boolean): void;
   /** Notifies the node that the name is reserved for. */
   notifyWaiter(owner: string, name: string): void;
   /** Called when the command has finished. */
@@ -89,6 +89,11 @@ export abstract class Command {
     this.#cancelQuorumWait?.();
     this.#cancelWake?.();
     this.port.ended(this);
+  }
+
+  /** The time until the command's timeout. */
+  protected get remainingMs(): number {
+    return this.#endsAtMs - this.port.core.now.monotonicMs;
   }
 
   protected get hasEnded(): boolean {

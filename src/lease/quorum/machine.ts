@@ -53,7 +53,7 @@ export class QuorumMachine {
       holderQueries: this.#holderQueries,
       window,
       waiters: this.#waiters,
-      leaveQueue: (name, claim) => this.#releaseVotes({ name, claim }, () => {}),
+      leaveQueue: (name, claim, hadTurn) => this.#releaseVotes({ name, claim }, () => {}, hadTurn),
       notifyWaiter: passOn,
       ended,
     };
@@ -71,10 +71,10 @@ export class QuorumMachine {
     return this.#held.size;
   }
 
-  /** Returns how many servers this node can ask for votes now, and how many it needs. */
+  /** Returns how many servers are known to give this node votes now, and how many it needs. */
   quorum(now: Now): Quorum {
     this.#core.updateClock(now);
-    const reached = this.#links.filter((link) => link.isUsable).length;
+    const reached = this.#links.filter((link) => link.isUsable && link.isSessionConfirmed).length;
     return quorumOf(this.#core, this.#links, reached);
   }
 
@@ -233,8 +233,15 @@ export class QuorumMachine {
     }
   }
 
-  /** @param onMajority called when a majority of servers has released the vote */
-  #releaseVotes({ claim, name }: Pick<HeldName, "claim" | "name">, onMajority: () => void): void {
+  /**
+   * @param onMajority called when a majority of servers has released the vote
+   * @param hadTurn false for a claim that only waited, so that its release cannot have freed the name
+   */
+  #releaseVotes(
+    { claim, name }: Pick<HeldName, "claim" | "name">,
+    onMajority: () => void,
+    hadTurn = true,
+  ): void {
     /** By node, the number of servers that reserved the name for it. Created lazily, because usually there are no waiters. */
     let reservations: Map<string, number> | undefined;
     const { majority: needed } = this.#core;
@@ -251,7 +258,7 @@ export class QuorumMachine {
         if (reservations.get(owner) === needed) this.#notifyWaiter(owner, name);
       }
       // The servers drop the waiters of a node that missed its turn, and then name no next waiter.
-      if (gone === needed && reservations === undefined && this.#waiters.first(name) !== undefined)
+      if (hadTurn && gone === needed && reservations === undefined && this.#waiters.first(name) !== undefined)
         this.#notifyWaiter(this.#core.owner, name);
       if ((gone !== needed && gone < this.#links.length) || reservations === undefined) return;
       // Servers that order the waiters differently reserve the name for different ones. They agree once those waiters have

@@ -1,3 +1,4 @@
+import { BACKOFF_MS } from "../limits.ts";
 import type { Guarded } from "../requests.ts";
 import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
@@ -29,8 +30,8 @@ export class Recovery {
    */
   #firstUseGuards: readonly (string | undefined)[] = [];
   #hasWarned = false;
-  /** True if this node has had a session on any of the servers. */
-  #isUsed = false;
+  /** When this node first had a session on any of the servers. */
+  #firstSessionMs: number | undefined;
 
   constructor(core: QuorumCore, links: readonly ServerLink[]) {
     this.#core = core;
@@ -54,13 +55,15 @@ export class Recovery {
     else if (this.#firstUseGuards[link.index] === guarded.guard)
       this.#recover(link, guarded.guard, this.#core.proposeToken(), true);
     else if (isOver) this.#findFloor(link, guarded.guard);
-    this.#warnIfUnrecoverable();
+    if (!this.#retryIfInitializing(link)) this.#warnIfUnrecoverable();
   }
 
   /** Called when the session on this server was opened or renewed. */
   onRenewed(link: ServerLink): void {
-    this.#isUsed = true;
     this.forget(link);
+    if (this.#firstSessionMs !== undefined) return;
+    this.#firstSessionMs = this.#core.now.monotonicMs;
+    for (const other of this.#links) this.#retryIfInitializing(other);
   }
 
   /** Clears the server's guard when the server is usable again, or disconnected. */
@@ -95,9 +98,25 @@ export class Recovery {
     return this.#links.every((link) => {
       const guard = this.#guards[link.index];
       if (guard?.empty !== true || !guard.needsFloor) return false;
-      const isNew = guard.upMs > ttlMs && !this.#isUsed;
+      const isNew = guard.upMs > ttlMs && this.#firstSessionMs === undefined;
       return isNew || (guard.waitMs === 0 && this.#hasGuardElapsed(link, guard));
     });
+  }
+
+  /**
+   * Another node's initialization reaches the servers one by one, and meanwhile the rest look as if they had lost their data. So
+   * for one request timeout after this node's first session, it asks them again at doubling intervals. Returns true if it will.
+   */
+  #retryIfInitializing(link: ServerLink): boolean {
+    const { now, requestMs, settings, times } = this.#core;
+    const guard = this.#guards[link.index];
+    if (this.#firstSessionMs === undefined || guard?.empty !== true) return false;
+    if (guard.guard === this.#firstUseGuards[link.index]) return false;
+    const isOldEnough = guard.upMs > settings.ttlMs || guard.ageMs >= times.guardMs;
+    const waitedMs = now.monotonicMs - this.#firstSessionMs;
+    if (!isOldEnough || waitedMs >= requestMs) return false;
+    link.retrySessionIn(Math.max(BACKOFF_MS.first, waitedMs));
+    return true;
   }
 
   #initializeAll(): void {

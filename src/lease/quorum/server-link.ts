@@ -62,6 +62,8 @@ export class ServerLink {
   readonly bit: number;
   /** When this node first connected to the server, on the monotonic clock. */
   firstConnectedMs = Number.NEGATIVE_INFINITY;
+  /** False from a reconnect or a guard period until a renewal after it, because the server may have lost the session. */
+  isSessionConfirmed = false;
   readonly connectAttempt = new ConnectAttempt();
   readonly #core: QuorumCore;
   readonly #hooks: LinkHooks;
@@ -163,6 +165,7 @@ export class ServerLink {
   connected(): void {
     this.#isConnected = true;
     this.#connection += 1;
+    this.isSessionConfirmed = false;
     this.connectAttempt.succeed(this.#core.now.monotonicMs);
     if (this.#connection === 1) this.firstConnectedMs = this.#core.now.monotonicMs;
     this.#openOrRenew();
@@ -185,6 +188,7 @@ export class ServerLink {
     this.#failRequestsBefore(id);
     this.#failure = failureIn(reply);
     this.#isGuarded = isGuardedAfter(reply, this.#isGuarded);
+    if (this.#isGuarded) this.isSessionConfirmed = false;
     if (reply.kind === "guarded") this.#hooks.onGuarded(this, reply);
     if (reply.kind === "misconfigured") this.#onMisconfigured(reply.theirs);
     const isGone = reply.kind === "noSession" || reply.kind === "stale";
@@ -395,6 +399,7 @@ export class ServerLink {
   #onRenewed(sent: SendTime, { maxToken, serverMs, waitMs }: Extract<LeaseReply, { kind: "kept" }>): void {
     const { lifeMs, renewEveryMs, requestMs } = this.#core.times;
     this.#core.sawToken(maxToken);
+    this.isSessionConfirmed = waitMs === undefined;
     if (waitMs === undefined) this.#guardedUntilMs = undefined;
     else this.setGuardedFor(waitMs);
     if (this.#hasClockJumped(sent, serverMs)) {

@@ -195,3 +195,45 @@ describe("the data loss warning", () => {
     expect(opening(servers, ...replies).effectsOf("warning")).toEqual([]);
   });
 });
+
+describe.each([
+  ["have run for long", UNUSED],
+  ["have just ended their guard period", guarded({ ageMs: guardMs })],
+])("while another node initializes servers that %s", (_label, unused) => {
+  test.each(["first", "last"])("a node soon asks again if its session opens %s", (order) => {
+    const script = new ScriptedQuorum(3, false);
+    if (order === "first") script.keep(2);
+    for (const server of [0, 1]) script.reply(server, "open", unused);
+    if (order === "last") script.keep(2);
+    script.advance(SOON_MS);
+    expect(unanswered(script, "open")).toEqual([1, 1, 0]);
+    expect(script.effectsOf("warning")).toEqual([]);
+  });
+
+  test("a node warns of lost data only if they stay empty", () => {
+    const script = opening(3, unused, unused);
+    script.advance(Math.ceil(requestMs));
+    expect(script.effectsOf("warning")).toEqual([]);
+    script.reply(0, "open", unused);
+    expect(script.effectsOf("warning")).toHaveLength(3);
+  });
+});
+
+describe("a lease server counts as reached only after a renewal", () => {
+  test.each([1, 3])("if it has reconnected, as one of %i", (servers) => {
+    const script = new ScriptedQuorum(servers);
+    script.step({ kind: "disconnected", server: 0 });
+    script.step({ kind: "connected", server: 0 });
+    expect(quorum(script).reached).toBe(servers - 1);
+    script.keep(0);
+    expect(quorum(script).reached).toBe(servers);
+  });
+
+  test("if a request has failed during its guard period", () => {
+    const script = new ScriptedQuorum();
+    for (const command of [1, 2]) script.step(lookup(60_000, command));
+    script.reply(0, "read", guarded());
+    script.reply(0, "read", FAILED);
+    expect(quorum(script).reached).toBe(2);
+  });
+});

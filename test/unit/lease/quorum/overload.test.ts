@@ -1,0 +1,85 @@
+import { describe, expect, test } from "vitest";
+import { simulate } from "../../../../src/testing.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
+import { acquire, held, RIVAL } from "./scripted-replies.ts";
+
+test.each([1, 3])("an overloaded strict name keeps its rate on %i nodes", { tags: "slow" }, async (nodes) => {
+  const timeoutMs = 100;
+  await simulate({
+    seeds: 1,
+    nodes,
+    async workload(sim) {
+      for (const node of sim.nodes) await node.strictNames.lookup("stock");
+      const grantsAtInterval = async (intervalMs: number) => {
+        const [fromMs, toMs] = [sim.nowMs + 200, sim.nowMs + 600];
+        let grants = 0;
+        const request = async () => {
+          const node = sim.pick(sim.nodes);
+          const [owner, begunMs] = [node.spawn(), sim.nowMs];
+          try {
+            await node.strictNames.register("stock", owner, { wait: true, timeoutMs });
+            if (sim.nowMs >= fromMs && sim.nowMs < toMs) grants += 1;
+            await sim.sleep(5);
+          } catch (error) {
+            expect(error).toMatchObject({ code: "TIMEOUT" });
+            expect(Math.round(sim.nowMs - begunMs)).toBeGreaterThanOrEqual(timeoutMs);
+          }
+          owner.exit();
+        };
+        const requests: Promise<void>[] = [];
+        for (; sim.nowMs < toMs; await sim.sleep(intervalMs)) requests.push(request());
+        await Promise.all(requests);
+        return grants;
+      };
+      const usual = await grantsAtInterval(10);
+      expect(await grantsAtInterval(1)).toBeGreaterThan(0.7 * usual);
+    },
+  });
+});
+
+describe("a waiter that is about to time out", () => {
+  /** Queues commands 1, 2 and so on, until the first times out. Command 2 then has 10 ms left. */
+  function afterFirstTimeout({ missesTurn = true, laterTimeoutsMs = [5_000] } = {}): ScriptedQuorum {
+    const script = new ScriptedQuorum(1);
+    for (const [index, timeoutMs] of [400, 410, ...laterTimeoutsMs].entries()) {
+      script.step(acquire({ command: index + 1, wait: true, timeoutMs }));
+      script.vote(0, held(RIVAL, index + 1));
+    }
+    if (missesTurn) script.step({ kind: "yourTurn", name: "x" });
+    script.advance(400);
+    if (missesTurn) script.grant(0, 10);
+    return script;
+  }
+
+  function nextHolder(script: ScriptedQuorum): number | undefined {
+    script.step({ kind: "yourTurn", name: "x" });
+    script.grant(0, 11);
+    return script.effectsOf("granted")[0]?.command;
+  }
+
+  test("is overtaken after a missed turn", () => {
+    expect(nextHolder(afterFirstTimeout())).toBe(3);
+  });
+
+  test("is refused only at its timeout", () => {
+    const script = afterFirstTimeout();
+    script.advance(9);
+    expect(script.effectsOf("refused")).toHaveLength(1);
+    script.advance(1);
+    expect(script.effectsOf("refused")[1]).toMatchObject({ command: 2, refusal: { kind: "timeout" } });
+  });
+
+  test.each([
+    ["no turn was missed", { missesTurn: false }],
+    ["it waits alone", { laterTimeoutsMs: [] }],
+    ["the later waiter is about to time out too", { laterTimeoutsMs: [420] }],
+  ])("keeps its place if %s", (_label, options) => {
+    expect(nextHolder(afterFirstTimeout(options))).toBe(2);
+  });
+
+  test("returns to the queue when the later waiters have left", () => {
+    const script = afterFirstTimeout();
+    script.step({ kind: "cancel", command: 3 });
+    expect(nextHolder(script)).toBe(2);
+  });
+});

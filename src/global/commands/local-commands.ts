@@ -267,11 +267,15 @@ export class LocalCommands {
         return;
       case "taken": {
         const holder = outcome.holder ?? this.#context.table.whereis(command.name)?.pid;
+        const remedy =
+          command.kind === "transfer"
+            ? "That process took it first. To move it anyway, call transfer() again."
+            : undefined;
         this.#answer(
           request,
           holder === undefined
             ? noSuchName(command.name)
-            : { kind: "error", error: new NameTakenError(command.name, holder) },
+            : { kind: "error", error: new NameTakenError(command.name, holder, remedy) },
         );
         return;
       }

@@ -233,6 +233,8 @@ describe("concurrent name commands", () => {
     const holder = c.hold(name, { takeover: true });
     cluster.resume();
     expect(request.answer).toMatchObject({ error: { code: "NAME_TAKEN", holder } });
+    const message = `The name "${name}" is held by ${holder}. That process took it first. To move it anyway, call transfer() again.`;
+    expect(request.answer).toMatchObject({ error: { message } });
   });
 
   test("unregister returns false if the name holder's node goes down first", () => {

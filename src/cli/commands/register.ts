@@ -1,3 +1,5 @@
+import { Option } from "commander";
+import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
 import { type AddCommand, addExamples, flagsOf, integerParser, withCommonFlags } from "../command.ts";
 
 const DEFAULT_GRACE_MS = 5_000;
@@ -14,6 +16,11 @@ export const addRegister: AddCommand = (program, done) => {
       "use a strict name: the command never runs twice at once, and gets ROLLCALL_FENCING_TOKEN",
     )
     .option("--no-wait", "if the name is taken, exit with code 5 instead of waiting")
+    .addOption(
+      new Option("--timeout-ms <ms>", "how long to wait for the name (default: no limit)")
+        .argParser(integerParser("--timeout-ms", 1, MAX_TIMER_MS))
+        .conflicts("wait"),
+    )
     .option("--again", "if the name is lost, wait for it again")
     .option("--meta <json>", "metadata for the name")
     .option(

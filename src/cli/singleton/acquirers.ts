@@ -1,5 +1,7 @@
 import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutError } from "../../index.ts";
+import { anyAborted } from "../../kernel/any-aborted.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
+import { CommandError, EXIT } from "../exit-codes.ts";
 
 /** A name that the runner currently holds. */
 export interface HeldName {
@@ -24,6 +26,8 @@ interface AcquirerOptions {
   readonly name: string;
   readonly meta: unknown;
   readonly waits: boolean;
+  /** Limits each wait for the name. May be infinite. */
+  readonly timeoutMs: number;
   /** Prints what the runner is waiting for. Each reason is printed once. */
   say(text: string): void;
 }
@@ -36,6 +40,14 @@ const CHECK_EVERY_MS = 3_000;
  */
 const MAX_HANG_MS = 6_000;
 
+function stillTakenError({ name, timeoutMs }: AcquirerOptions, holder: string | undefined): CommandError {
+  const heldBy = holder === undefined ? "" : ` It is held by ${holder}.`;
+  return new CommandError(
+    EXIT.nameLost,
+    `Did not get the name ${JSON.stringify(name)} within ${timeoutMs} ms.${heldBy}`,
+  );
+}
+
 export class StrictAcquirer implements NameAcquirer {
   readonly #options: AcquirerOptions;
 
@@ -44,8 +56,8 @@ export class StrictAcquirer implements NameAcquirer {
   }
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
-    const { meta, name, scope, waits } = this.#options;
-    const wait = waits ? { wait: true, timeoutMs: Number.POSITIVE_INFINITY } : {};
+    const { meta, name, scope, timeoutMs, waits } = this.#options;
+    const wait = waits ? { wait: true, timeoutMs } : {};
     const stopReporting = waits ? this.#reportWaitReason() : () => undefined;
     try {
       const lease = await scope.strictNames.register(name, process, { meta, signal, ...wait });
@@ -55,6 +67,11 @@ export class StrictAcquirer implements NameAcquirer {
         remainingMs: () => lease.remainingMs(),
         release: () => lease.release(),
       };
+    } catch (error) {
+      // Missing lease servers cause a NoQuorumError instead, which keeps its own exit code.
+      if (waits && error instanceof TimeoutError)
+        throw stillTakenError(this.#options, scope.strictNames.whereis(name)?.pid);
+      throw error;
     } finally {
       stopReporting();
     }
@@ -89,6 +106,21 @@ export class AvailableAcquirer implements NameAcquirer {
   }
 
   async acquire(process: Process, signal: AbortSignal): Promise<HeldName> {
+    const { name, scope, timeoutMs } = this.#options;
+    if (timeoutMs === Number.POSITIVE_INFINITY) return this.#register(process, signal);
+    const timeout = new AbortController();
+    const cancel = realClock.after(timeoutMs, () => {
+      const holder = scope.names.whereis(name)?.pid;
+      timeout.abort(
+        holder === undefined || holder === process.pid
+          ? new TimeoutError(`register(${JSON.stringify(name)})`, timeoutMs)
+          : stillTakenError(this.#options, holder),
+      );
+    });
+    return this.#register(process, anyAborted(signal, timeout.signal)).finally(cancel);
+  }
+
+  async #register(process: Process, signal: AbortSignal): Promise<HeldName> {
     const { meta, name, say, scope, waits } = this.#options;
     // The first attempt does not wait, to learn who holds the name.
     for (let wait = {}; ; wait = { wait: true, timeoutMs: Number.POSITIVE_INFINITY }) {

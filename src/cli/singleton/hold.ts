@@ -13,6 +13,7 @@ import { Singleton } from "./singleton.ts";
 interface HoldFlags extends CommonFlags {
   readonly strict?: boolean;
   readonly wait: boolean;
+  readonly timeoutMs?: number;
   readonly again?: boolean;
   readonly meta?: string;
   readonly graceMs: number;
@@ -53,7 +54,8 @@ export async function runWithName(
     signal.throwIfAborted();
     const scope = flags.scope === undefined ? node : await node.scope(flags.scope, { signal });
     const say = (text: string): void => output.notice(`rollcall: ${text}`);
-    const options = { node, scope, name, meta, waits: flags.wait, say };
+    const { timeoutMs = Number.POSITIVE_INFINITY } = flags;
+    const options = { node, scope, name, meta, waits: flags.wait, timeoutMs, say };
     const acquirer = isStrict ? new StrictAcquirer(options) : new AvailableAcquirer(options);
     // From here on, signals are forwarded to the command.
     interrupts.removeHandlers();

@@ -9,6 +9,7 @@ import { idleCluster } from "./benchmarks/idle.ts";
 import { join } from "./benchmarks/join.ts";
 import { joins } from "./benchmarks/joins.ts";
 import { callLatency, registerLatencies } from "./benchmarks/latencies.ts";
+import { lockCost, overloadedLock } from "./benchmarks/locks.ts";
 import { memberMemory, nameMemory, objectMemories } from "./benchmarks/memory.ts";
 import { objectMoves } from "./benchmarks/moves.ts";
 import { overloads } from "./benchmarks/overload.ts";
@@ -55,6 +56,8 @@ export const BENCHMARKS: readonly Benchmark[] = [
   strictPairs,
   coldStrictPairs,
   strictThroughput,
+  lockCost,
+  overloadedLock,
   contenders,
   ...strictQueues,
   ...objectMoves,

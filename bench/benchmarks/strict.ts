@@ -21,7 +21,7 @@ const IN_FLIGHT = 64;
 const CONTENDERS = 16;
 
 /** Above what anybody waits on a busy machine. */
-const PATIENCE_MS = 60_000;
+export const PATIENCE_MS = 60_000;
 
 /** Takes a name and gives it back. */
 type Pair = (name: string) => Promise<void>;

@@ -27,13 +27,13 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
   expect(rows.map(({ name }) => name)).toStrictEqual(BENCHMARKS.map(({ name }) => name));
   for (const { name, ours, references, unit } of rows) {
     // On a busy machine, a round this short may have no answer in time. A server without members reads 0 bytes.
-    if (unit === "% of capacity" || unit === "bytes per emit")
+    if (name === "lock-overload" || unit === "% of capacity" || unit === "bytes per emit")
       expect(ours.figure.min, name).toBeGreaterThanOrEqual(0);
     else if (unit === "failed reads") expect(ours.figure.max, name).toBe(0);
     else expect(ours.figure.min, name).toBeGreaterThan(0);
     const benchmark = benchmarkNamed(name);
     expect(references.length, name).toBe(benchmark.quickAlone ? 0 : benchmark.references.length);
-    const canBeZero = unit === "bytes per emit" || unit === "failed reads";
+    const canBeZero = name === "lock-overload" || unit === "bytes per emit" || unit === "failed reads";
     for (const { name: other, ratios } of references) {
       expect(ratios, `${name}: ${other}`).not.toEqual([]);
       expect(Math.min(...ratios), `${name}: ${other}`).toBeGreaterThan(canBeZero ? -1 : 0);

@@ -3,26 +3,27 @@ import { createServer } from "node:http";
 import { beforeAll, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
 import { type KeyedRole, type Logger, natsBus, startNode } from "../../../../src/index.ts";
-import { redisLeases } from "../../../../src/redis.ts";
+import { jetstreamLeases } from "../../../../src/jetstream.ts";
 import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
-import { RedisServer } from "../../../support/servers/redis-server.ts";
-import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
+import { LONG_TTL_MS } from "../../../support/strict/ttl.ts";
 
-/** Set `UPSTREAM_OUTAGE_MS=60000` to reach the long backoffs. */
-const { UPSTREAM_OUTAGE_MS = 4_000 } = process.env;
-const KEYS = Array.from({ length: 200 }, (_, index) => `tenant${index}`);
+/** Set `UPSTREAM_OUTAGE_MS=60000` for the full test, with 200 jobs and the long backoffs. */
+const { UPSTREAM_OUTAGE_MS } = process.env;
+const KEYS = Array.from(
+  { length: UPSTREAM_OUTAGE_MS === undefined ? 30 : 200 },
+  (_, index) => `tenant${index}`,
+);
 const LONG = { timeoutMs: WAIT_TIMEOUT_MS };
 const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 type Outage = "refuses connections" | "closes before its greeting";
 
 let nats: NatsServer;
-let redis: RedisServer;
 beforeAll(async () => {
-  [nats, redis] = await Promise.all([NatsServer.start(), RedisServer.start({ config: "appendonly yes" })]);
-  return () => Promise.all([nats[Symbol.asyncDispose](), redis[Symbol.asyncDispose]()]);
+  nats = await NatsServer.start({ jetstream: true });
+  return () => nats[Symbol.asyncDispose]();
 });
 
 async function startUpstream(outage: Outage) {
@@ -53,12 +54,19 @@ async function startUpstream(outage: Outage) {
   };
 }
 
-async function startMember(cluster: string, name: string) {
-  const leases = redisLeases([`redis://127.0.0.1:${redis.port}`], {
-    namespace: cluster,
-    ttlMs: SHORT_TTL_MS,
+/**
+ * A job that loses its lease or its name hands nothing over, so a stall of a busy machine must cause neither. A new Redis server
+ * would sit out a guard period as long as the lease.
+ */
+function startMember(cluster: string, name: string) {
+  return startNode({
+    cluster,
+    name,
+    bus: natsBus({ servers: nats.url }),
+    leases: jetstreamLeases({ servers: nats.url, bucket: cluster, replicas: 1, ttlMs: LONG_TTL_MS }),
+    failureDetection: { suspectAfterMs: WAIT_TIMEOUT_MS },
+    logger: SILENT,
   });
-  return startNode({ cluster, name, bus: natsBus({ servers: nats.url }), leases, logger: SILENT });
 }
 
 test.concurrent.for([false, true])(
@@ -101,7 +109,7 @@ test.concurrent.for([false, true])(
     starts.clear();
     refusing.begin();
     closing.begin();
-    await pause(Number(UPSTREAM_OUTAGE_MS));
+    await pause(Number(UPSTREAM_OUTAGE_MS ?? 4_000));
     await eventually(() => starts.size === KEYS.length, { what });
     expect(running()).toEqual([]);
     await Promise.all([refusing.recover(), closing.recover()]);

@@ -10,10 +10,11 @@ interface TierConfig {
   /** What is simulated, for test titles. */
   readonly subject: string;
   readonly folder: string;
-  readonly seeds: number;
+  /** How many seeds to run, or their numbers. */
+  readonly seeds: number | readonly number[];
 }
 
-/** For each simulator tier: the folder of its regression plans, and the number of seeds to run. */
+/** For each simulator tier: the folder of its regression plans, and the seeds to run. */
 const TIER_CONFIGS: readonly TierConfig[] = [
   { name: "machine", subject: "the cluster protocol", folder: "./regressions/", seeds: 35 },
   { name: "leases", subject: "leases", folder: "./regressions/leases/", seeds: 20 },
@@ -30,13 +31,17 @@ const TIER_CONFIGS: readonly TierConfig[] = [
   { name: "services", subject: "service calls", folder: "./regressions/services/", seeds: 6 },
   { name: "moves", subject: "names that move", folder: "./regressions/moves/", seeds: 6 },
   { name: "sends", subject: "one-way messages", folder: "./regressions/sends/", seeds: 8 },
-  { name: "families", subject: "families of singletons", folder: "./regressions/families/", seeds: 2 },
+  // Seed 0 has slow and failing jobs. Seed 11 has quick ones, and times a rollout, a broken node and a drain.
+  { name: "families", subject: "families of singletons", folder: "./regressions/families/", seeds: [0, 11] },
   { name: "recovery", subject: "recovery from a backlog", folder: "./regressions/recovery/", seeds: 2 },
 ];
 
 /** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */
-async function runSeeds<P extends BaseTestPlan>(tier: Simulator<P>, seeds: number): Promise<void> {
-  for (let seed = 0; seed < seeds; seed += 1) {
+async function runSeeds<P extends BaseTestPlan>(
+  tier: Simulator<P>,
+  seeds: TierConfig["seeds"],
+): Promise<void> {
+  for (const seed of typeof seeds === "number" ? Array(seeds).keys() : seeds) {
     const plan = tier.generatePlan(`fixed-${seed}`);
     if ((await tier.runPlan(plan)).violation === undefined) continue;
     const report = await buildFailureReport(plan, tier);

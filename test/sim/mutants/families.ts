@@ -4,16 +4,16 @@ import type { Mutant } from "./mutant.ts";
 /** Bugs in families of singletons. */
 export const FAMILIES: readonly Mutant[] = [
   {
-    name: "families: a host that leaves does not wait for its jobs' successors",
+    name: "families: a start that fails drops the state that it received",
     tier: "families",
     edits: [
       {
-        file: "src/features/singleton/family/family-host.ts",
-        find: "this.#candidates.size > 0",
-        replace: "false",
+        file: "src/features/singleton/singleton.ts",
+        find: "if (!lost.aborted) await this.#handover.offer(state);",
+        replace: "",
       },
     ],
     detectedBy: [INVARIANT_JOBS_ARE_HANDED_OVER],
-    seeds: 30,
+    seeds: 60,
   },
 ];

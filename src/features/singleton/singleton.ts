@@ -119,7 +119,11 @@ export class Candidate<T> implements Singleton {
       describe: "internal",
     });
     joinOrExit(node, groupOf(name), this.#member, this.#status);
-    core.processes.find(this.#member.pid)?.onEnd(() => this.#leaving.abort());
+    core.processes.find(this.#member.pid)?.onEnd(() => {
+      this.#leaving.abort();
+      // No successor can fetch the state any more, so the wait for one must end.
+      this.#handover.pop();
+    });
     // All jobs of a family may fail at once.
     const log = ofFamily === undefined ? core.logger : context.log;
     this.#owner = { core, log, name, member: this.#member, leaving: this.#leaving.signal };
@@ -379,7 +383,7 @@ export class Candidate<T> implements Singleton {
     let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
     try {
-      await this.#core.runQueue.runOrWait(() => {
+      const turn = this.#core.runQueue.runOrWait(() => {
         if (!isHeld()) return;
         const handoverState = state?.mutableCopy() as T | undefined;
         started = role.start(this.#start, {
@@ -390,6 +394,8 @@ export class Candidate<T> implements Singleton {
           fail: role.fail,
         });
       });
+      // A node that has stopped runs no queue.
+      await (turn instanceof Promise ? Promise.race([turn, untilAborted(this.#member.signal, turn)]) : turn);
       if (started === undefined) return undefined;
       // If `start` is slow on every node, the last node that tries is allowed to finish.
       const mayGiveUp = (): boolean =>

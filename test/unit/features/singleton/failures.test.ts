@@ -1,4 +1,5 @@
 import { describe, expect, expectTypeOf, test } from "vitest";
+import { groupOf } from "../../../../src/features/singleton/singleton-group.ts";
 import { type ClusterNode, defineNames, type SingletonRole, type Started } from "../../../../src/index.ts";
 import { type SimulateOptions, type Simulation, simulate } from "../../../../src/testing.ts";
 
@@ -124,6 +125,24 @@ test.each<[string, Start]>([
     expect(handed).toEqual([undefined, "first", "first"]);
   }),
 );
+
+test("X3: stopping a node ends the wait for a successor", () =>
+  run(async (sim, [node], warnings) => {
+    const job = node.singleton("job", () => () => "state");
+    await job.ready();
+    // This looks like a candidate, but never asks for the name.
+    node.groups.join(
+      groupOf("job"),
+      node.spawn(() => {}),
+      { meta: { strict: false, runs: false, hands: false } },
+    );
+    const left = job.leave().then(() => "left");
+    const outcome = () => Promise.race([left, sim.sleep(500).then(() => "waits")]);
+    expect(await outcome()).toBe("waits");
+    await node.stop();
+    expect(await outcome()).toBe("left");
+    expect(warnings).toEqual([]);
+  }));
 
 test("states that queue on a slow link all arrive", { tags: "slow" }, () =>
   run(

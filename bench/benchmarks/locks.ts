@@ -25,7 +25,19 @@ export const lockCost: Benchmark = {
       return part(({ items, number }) => oneByOne(items, (item) => lock(`lock-${number}-${item}`)));
     },
   },
-  references: [{ ...strictPairs.ours, name: "register and release" }],
+  references: [
+    {
+      name: "register and release",
+      does: "strictNames.register() of a fresh name with wait: true, as a lock needs, for one shared process, then release()",
+      async open({ node }) {
+        const holder = node.spawn();
+        const lock = async (name: string): Promise<void> =>
+          (await node.strictNames.register(name, holder, { wait: true, timeoutMs: PATIENCE_MS })).release();
+        await lock("first");
+        return part(({ items, number }) => oneByOne(items, (item) => lock(`lease-${number}-${item}`)));
+      },
+    },
+  ],
 };
 
 function hold(names: StrictNames, timeoutMs: number): Promise<void> {

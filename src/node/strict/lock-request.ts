@@ -6,7 +6,9 @@ import type { LocalProcess } from "../../runtime/processes/process.ts";
 import { remainderOf, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import { type NodeCore, spawnProcess } from "../core.ts";
-import type { Lease, Lock, MultiLock } from "./types.ts";
+import type { Lease, MultiLock } from "./types.ts";
+
+const HOLDER = checkSpawnOptions(undefined, undefined, 1);
 
 /** All requests take their names in this order, so they cannot wait for each other in a cycle. @throws InvalidArgumentError */
 export function sortedNames(given: unknown): readonly string[] {
@@ -15,6 +17,37 @@ export function sortedNames(given: unknown): readonly string[] {
   return [...new Set(Array.from(given, (name, index) => checkText(name, `names[${index}]`)))].sort(
     compareText,
   );
+}
+
+class HeldLock implements MultiLock {
+  /** It is lazy, because aborting a signal is a large part of the cost of a lock, and an own property, so that a spread copies it. */
+  static readonly #SIGNAL = {
+    enumerable: true,
+    get(this: HeldLock): AbortSignal {
+      const signals = Array.from(this.#leases.values(), (lease) => lease.signal);
+      this.#signal ??= signals.length > 1 ? anyAborted(...signals) : (signals[0] as AbortSignal);
+      return this.#signal;
+    },
+  };
+
+  declare readonly signal: AbortSignal;
+  declare readonly token?: bigint;
+  readonly isHeld: () => boolean;
+  readonly #leases: ReadonlyMap<string, Lease>;
+  #signal: AbortSignal | undefined;
+
+  constructor(leases: ReadonlyMap<string, Lease>, name: string | readonly string[], isHeld: () => boolean) {
+    this.#leases = leases;
+    this.isHeld = isHeld;
+    if (typeof name === "string") this.token = this.tokenOf(name);
+    Object.defineProperty(this, "signal", HeldLock.#SIGNAL);
+  }
+
+  readonly tokenOf = (name: string): bigint => {
+    const lease = this.#leases.get(name);
+    if (lease === undefined) throw new InvalidArgumentError("name", name, "one of the names of this lock");
+    return lease.token;
+  };
 }
 
 /** The process and the leases of one `withLock`. A drain waits from `acquire` until `end`. */
@@ -35,12 +68,14 @@ export class LockRequest {
   ): Promise<boolean> {
     const core = this.#core;
     const remainder = remainderOf(core.clock, wait);
-    this.#process = spawnProcess(core, checkSpawnOptions(undefined, undefined, 1));
+    this.#process = spawnProcess(core, HOLDER);
     core.counts.locks += 1;
     try {
-      for (;;) {
-        for (const name of names)
-          this.#leases.set(name, await register(name, this.#process, { ...remainder(), subject: name }));
+      for (let isFirst = true; ; isFirst = false) {
+        for (const name of names) {
+          const step = isFirst && name === wait.subject ? wait : { ...remainder(), subject: name };
+          this.#leases.set(name, await register(name, this.#process, step));
+        }
         if (this.#lost() === undefined) return true;
         // A name was lost during the wait for another. Taking only that one again would break the order.
         await this.#release();
@@ -54,27 +89,9 @@ export class LockRequest {
     }
   }
 
-  /** Returns the callback's argument. Its signal is lazy, because aborting one is a large part of the cost of a lock. */
-  lockOf(name: string | readonly string[]): Lock | MultiLock {
-    const leases = this.#leases;
-    let signal: AbortSignal | undefined;
-    const tokenOf = (wanted: string): bigint => {
-      const lease = leases.get(wanted);
-      if (lease === undefined)
-        throw new InvalidArgumentError("name", wanted, "one of the names of this lock");
-      return lease.token;
-    };
-    const lock: MultiLock & { token?: bigint } = {
-      tokenOf,
-      isHeld: () => this.#lost() === undefined,
-      get signal() {
-        signal ??= typeof name === "string" ? leases.get(name)?.signal : undefined;
-        signal ??= anyAborted(...Array.from(leases.values(), (lease) => lease.signal));
-        return signal;
-      },
-    };
-    if (typeof name === "string") lock.token = tokenOf(name);
-    return lock;
+  /** Returns the callback's argument. */
+  lockOf(name: string | readonly string[]): MultiLock {
+    return new HeldLock(this.#leases, name, () => this.#lost() === undefined);
   }
 
   /** @throws LeaseLostError, also if the node has stopped: either way, the work may have run without its lock */

@@ -11,10 +11,16 @@ export const WAITERS_PER_NAME = 10_000;
 export const RESERVATION_MS = 250;
 
 /**
- * The time that a waiter for an overloaded name must have left to become the first of its node: `share` of its timeout, but at
+ * The time that a waiter for an overloaded name must have left to get a place in the queue: `share` of its timeout, but at
  * most `maxMs`. With less, handovers fail on busy nodes and with distant servers. With more, more waiters are overtaken.
  */
 export const HANDOVER = { share: 0.5, maxMs: 1_000 } as const;
+
+/**
+ * For an overloaded name, a node queues `batch` waiters at a time. With one, every handover would cross the bus. This does not affect
+ * waiters whose timeout is `patientTimeouts` times that of the waiter that missed its turn.
+ */
+export const OVERLOAD = { batch: 2, patientTimeouts: 2 } as const;
 
 /** The highest token. Every store and language can represent integers up to this value. As microseconds, it is the year 2255. */
 export const MAX_TOKEN = Number.MAX_SAFE_INTEGER;

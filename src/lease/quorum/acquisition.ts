@@ -43,6 +43,7 @@ export class Acquisition extends Command implements LocalWaiter {
   #isInHandover = false;
   /** True while the command has left the servers' queues in favor of later waiters. */
   #isSuspended = false;
+  #hasBegun = false;
 
   constructor(port: CommandPort, claim: number, options: AcquisitionOptions) {
     super(port, options.command, options.name, options.timeoutMs);
@@ -66,6 +67,10 @@ export class Acquisition extends Command implements LocalWaiter {
     if (this.#isIdle) this.wakeAfter(this.#pollMs(0, true), () => this.attempt());
   }
 
+  get timeoutMs(): number {
+    return this.#options.timeoutMs;
+  }
+
   get hasMissedTurn(): boolean {
     return this.#isInHandover && this.remainingMs <= 0;
   }
@@ -75,7 +80,8 @@ export class Acquisition extends Command implements LocalWaiter {
   }
 
   suspend(): void {
-    this.giveUp();
+    // A new waiter has sent nothing that it would have to withdraw.
+    if (this.#hasBegun) this.giveUp();
     this.cancelWake();
     this.#isIdle = false;
     this.#isSuspended = true;
@@ -95,6 +101,7 @@ export class Acquisition extends Command implements LocalWaiter {
 
   attempt(): void {
     if (this.#isSuspended) return;
+    this.#hasBegun = true;
     this.cancelWake();
     this.#isIdle = false;
     const isUrgent = this.#isMyTurn || !this.#options.wait;

@@ -1,12 +1,14 @@
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { lowerBound } from "../../kernel/collections/lower-bound.ts";
+import { OVERLOAD } from "../limits.ts";
 
 export interface LocalWaiter {
   readonly name: string;
   readonly claim: number;
   /** 0 until a server has given it one. Only `LocalWaiters` writes it. */
   ticket: number;
+  readonly timeoutMs: number;
   /** True if it timed out while the name was being handed over. */
   readonly hasMissedTurn: boolean;
   /** True if a handover might not finish before its timeout. */
@@ -21,17 +23,27 @@ export interface LocalWaiter {
   becameFirst(): void;
 }
 
+/** The waiters of an overloaded name. Each set is in the order of arrival. */
+interface Overload {
+  /** Waiters with at least this timeout may well outlast the queue, and stay in it as usual. */
+  readonly patientMs: number;
+  /** The only other waiters in the servers' queues. */
+  readonly admitted: Set<LocalWaiter>;
+  readonly deferred: Set<LocalWaiter>;
+  /** They were about to time out when it was their turn to be admitted. */
+  readonly skipped: Set<LocalWaiter>;
+}
+
 /**
  * This node's waiters for each name, in the order of the servers' queues. Only the first can be next, so only it is woken.
  *
  * In strict order, an overloaded name would stay free: 1. the queue grows until its first waiter is about to time out; 2. that
  * waiter times out during the handover; 3. by then, the next one is about to time out. So once a waiter has missed its turn, such
- * waiters are suspended in favor of later ones. A waiter that is already first never is, or that would break handovers in turn.
+ * waiters are skipped. The others go to the servers a few at a time, because the requests of those that time out would use up the CPU.
  */
 export class LocalWaiters {
   readonly #byName = new HashTable<string, LocalWaiter[]>();
-  /** The suspended waiters of each overloaded name. A name is overloaded from a missed turn until its queue is empty. */
-  readonly #suspended = new Map<string, Set<LocalWaiter>>();
+  readonly #overloads = new Map<string, Overload>();
   #size = 0;
 
   get size(): number {
@@ -49,21 +61,27 @@ export class LocalWaiters {
 
   /** Adds a new waiter, which has no ticket and the highest claim. */
   add(waiter: LocalWaiter): void {
-    getOrCreate(this.#byName, waiter.name, () => []).push(waiter);
-    this.#size += 1;
+    const overload = this.#overloads.get(waiter.name);
+    if (overload === undefined || waiter.timeoutMs >= overload.patientMs) this.#insert(waiter);
+    else {
+      overload.deferred.add(waiter);
+      waiter.suspend();
+    }
   }
 
   delete(waiter: LocalWaiter): void {
-    if (this.#suspended.get(waiter.name)?.delete(waiter) === true) return;
-    const queue = this.#byName.get(waiter.name) ?? [];
+    const { name } = waiter;
+    const overload = this.#overloads.get(name);
+    if (overload?.deferred.delete(waiter) || overload?.skipped.delete(waiter)) return;
+    const queue = this.#byName.get(name) ?? [];
     const index = indexIn(queue, waiter);
     if (queue[index] !== waiter) return;
     queue.splice(index, 1);
     this.#size -= 1;
-    if (waiter.hasMissedTurn) getOrCreate(this.#suspended, waiter.name, () => new Set());
-    if (queue.length === 0) this.#resumeAll(waiter.name, queue);
-    else if (index === 0) this.#chooseFirst(waiter.name, queue);
-    if (queue.length === 0) this.#byName.delete(waiter.name);
+    if (overload?.admitted.delete(waiter) === true) this.#admitNext(name, overload);
+    else if (waiter.hasMissedTurn) this.#beginOverload(waiter, queue);
+    if (queue.length === 0) this.#byName.delete(name);
+    else if (index === 0) queue[0]?.becameFirst();
   }
 
   raiseTicket(waiter: LocalWaiter, ticket: number): void {
@@ -77,26 +95,52 @@ export class LocalWaiters {
     if (index === 0 && queue[0] !== waiter) queue[0]?.yourTurn();
   }
 
-  #chooseFirst(name: string, queue: LocalWaiter[]): void {
-    const suspended = this.#suspended.get(name);
-    if (suspended !== undefined && queue.at(-1)?.isAboutToTimeOut === false) {
-      const count = queue.findIndex((waiter) => !waiter.isAboutToTimeOut);
-      this.#size -= count;
-      for (const waiter of queue.splice(0, count)) {
-        suspended.add(waiter);
-        waiter.suspend();
+  /** It lasts while some waiters are skipped in favor of others. */
+  #beginOverload({ name, timeoutMs }: LocalWaiter, queue: LocalWaiter[]): void {
+    if (queue[0]?.isAboutToTimeOut !== true || queue.at(-1)?.isAboutToTimeOut !== false) return;
+    const former = this.#overloads.get(name);
+    const patientMs = Math.max(OVERLOAD.patientTimeouts * timeoutMs, former?.patientMs ?? 0);
+    const admitted = new Set(queue.filter((waiter) => !waiter.isAboutToTimeOut).slice(0, OVERLOAD.batch));
+    const skipped = former?.skipped ?? new Set();
+    const deferred: LocalWaiter[] = [];
+    for (const waiter of queue.splice(0)) {
+      if (admitted.has(waiter) || waiter.timeoutMs >= patientMs) {
+        queue.push(waiter);
+        continue;
       }
+      if (waiter.isAboutToTimeOut) skipped.add(waiter);
+      else deferred.push(waiter);
+      this.#size -= 1;
+      waiter.suspend();
     }
-    queue[0]?.becameFirst();
+    this.#overloads.set(name, {
+      patientMs,
+      admitted,
+      skipped,
+      deferred: new Set([...deferred, ...(former?.deferred ?? [])]),
+    });
   }
 
-  #resumeAll(name: string, queue: LocalWaiter[]): void {
-    for (const waiter of this.#suspended.get(name) ?? []) {
-      queue.splice(indexIn(queue, waiter), 0, waiter);
-      this.#size += 1;
+  #admitNext(name: string, overload: Overload): void {
+    const { admitted, deferred, skipped } = overload;
+    if (admitted.size > 0) return;
+    for (const waiter of deferred) {
+      deferred.delete(waiter);
+      (waiter.isAboutToTimeOut ? skipped : admitted).add(waiter);
+      if (admitted.size === OVERLOAD.batch) break;
+    }
+    const goesOn = admitted.size > 0 && skipped.size > 0;
+    if (!goesOn) this.#overloads.delete(name);
+    for (const waiter of goesOn ? [...admitted] : [...skipped, ...admitted, ...deferred]) {
+      this.#insert(waiter);
       waiter.resume();
     }
-    this.#suspended.delete(name);
+  }
+
+  #insert(waiter: LocalWaiter): void {
+    const queue = getOrCreate(this.#byName, waiter.name, () => []);
+    queue.splice(indexIn(queue, waiter), 0, waiter);
+    this.#size += 1;
   }
 }
 

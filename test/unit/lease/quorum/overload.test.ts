@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { ClusterNode } from "../../../../src/index.ts";
 import { simulate } from "../../../../src/testing.ts";
 import { ScriptedQuorum } from "./scripted-quorum.ts";
 import { acquire, held, RIVAL } from "./scripted-replies.ts";
@@ -31,7 +32,13 @@ test.each([1, 3])("an overloaded strict name keeps its rate on %i nodes", { tags
         await Promise.all(requests);
         return grants;
       };
-      const usual = await grantsAtInterval(10);
+      // What the name can grant while each node always has a waiter.
+      let usual = 0;
+      const takeTurns = async ({ strictNames }: ClusterNode) => {
+        for (const toMs = sim.nowMs + 400; sim.nowMs < toMs; usual += 1)
+          await strictNames.withLock("stock", () => sim.sleep(5));
+      };
+      await Promise.all(sim.nodes.map(takeTurns));
       expect(await grantsAtInterval(1)).toBeGreaterThan(0.7 * usual);
     },
   });
@@ -75,6 +82,16 @@ describe("a waiter that is about to time out", () => {
     ["the later waiter is about to time out too", { laterTimeoutsMs: [420] }],
   ])("keeps its place if %s", (_label, options) => {
     expect(nextHolder(afterFirstTimeout(options))).toBe(2);
+  });
+
+  test("keeps new waiters away from the servers, until the overload ends", () => {
+    const script = afterFirstTimeout();
+    const sent = script.effectsOf("send").length;
+    script.step(acquire({ command: 4, wait: true, timeoutMs: 400 }));
+    expect(script.effectsOf("send")).toHaveLength(sent);
+    script.advance(10);
+    script.step({ kind: "cancel", command: 3 });
+    expect(nextHolder(script)).toBe(4);
   });
 
   test("returns to the queue when the later waiters have left", () => {

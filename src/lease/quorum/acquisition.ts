@@ -13,6 +13,7 @@ interface AcquisitionOptions {
   readonly name: string;
   readonly value: Uint8Array;
   readonly wait: boolean;
+  readonly yieldsToQueue?: boolean;
   readonly timeoutMs: number;
 }
 
@@ -44,6 +45,7 @@ export class Acquisition extends Command implements LocalWaiter {
   /** True while the command has left the servers' queues in favor of later waiters. */
   #isSuspended = false;
   #hasBegun = false;
+  isGranted = false;
 
   constructor(port: CommandPort, claim: number, options: AcquisitionOptions) {
     super(port, options.command, options.name, options.timeoutMs);
@@ -173,6 +175,7 @@ export class Acquisition extends Command implements LocalWaiter {
     const claim = this.claim;
     const { name, value } = this.#options;
     this.#releaseSlot();
+    this.isGranted = true;
     this.end();
     held.hold({ name, claim, token, value }, mask, open);
     core.emit({ kind: "granted", command: this.id, name, claim, token });
@@ -187,6 +190,8 @@ export class Acquisition extends Command implements LocalWaiter {
     for (const result of results) if (result.kind === "held") this.port.core.sawToken(result.vote.token);
     if (results.some(({ kind }) => kind === "exhausted")) this.refuse({ kind: "exhausted" });
     else if (this.#options.wait && results.length > 0) this.#waitInQueue(results);
+    else if (this.#options.yieldsToQueue === true && results.some(hasWaiters))
+      this.refuse({ kind: "queued" });
     else this.#identifyHolder(results);
   }
 
@@ -256,6 +261,10 @@ type Refused = Extract<AcquireResult, { readonly kind: "held" | "reserved" }>;
 
 function isRefused(result: AcquireResult): result is Refused {
   return result.kind === "held" || result.kind === "reserved";
+}
+
+function hasWaiters(result: AcquireResult): boolean {
+  return result.kind === "reserved" || (result.kind === "held" && result.ahead > 0);
 }
 
 /**

@@ -9,6 +9,7 @@ export interface LocalWaiter {
   /** 0 until a server has given it one. Only `LocalWaiters` writes it. */
   ticket: number;
   readonly timeoutMs: number;
+  readonly isGranted: boolean;
   /** True if it timed out while the name was being handed over. */
   readonly hasMissedTurn: boolean;
   /** True if a handover might not finish before its timeout. */
@@ -38,12 +39,14 @@ interface Overload {
  * This node's waiters for each name, in the order of the servers' queues. Only the first can be next, so only it is woken.
  *
  * In strict order, an overloaded name would stay free: 1. the queue grows until its first waiter is about to time out; 2. that
- * waiter times out during the handover; 3. by then, the next one is about to time out. So once a waiter has missed its turn, such
+ * waiter times out during the handover; 3. by then, the next one is about to time out. So once waiters keep missing their turns, such
  * waiters are skipped. The others go to the servers a few at a time, because the requests of those that time out would use up the CPU.
  */
 export class LocalWaiters {
   readonly #byName = new HashTable<string, LocalWaiter[]>();
   readonly #overloads = new Map<string, Overload>();
+  /** By name, since this node's last grant. */
+  readonly #missedTurns = new Map<string, number>();
   #size = 0;
 
   get size(): number {
@@ -79,7 +82,8 @@ export class LocalWaiters {
     queue.splice(index, 1);
     this.#size -= 1;
     if (overload?.admitted.delete(waiter) === true) this.#admitNext(name, overload);
-    else if (waiter.hasMissedTurn) this.#beginOverload(waiter, queue);
+    else if (waiter.hasMissedTurn) this.#onMissedTurn(waiter, queue);
+    if (waiter.isGranted || queue.length === 0) this.#missedTurns.delete(name);
     if (queue.length === 0) this.#byName.delete(name);
     else if (index === 0) queue[0]?.becameFirst();
   }
@@ -93,6 +97,12 @@ export class LocalWaiters {
     queue.splice(indexIn(queue, waiter), 0, waiter);
     // The former first waiter may have been woken in place of the new one.
     if (index === 0 && queue[0] !== waiter) queue[0]?.yourTurn();
+  }
+
+  #onMissedTurn(waiter: LocalWaiter, queue: LocalWaiter[]): void {
+    const missed = (this.#missedTurns.get(waiter.name) ?? 0) + 1;
+    this.#missedTurns.set(waiter.name, missed);
+    if (missed >= OVERLOAD.missedTurns) this.#beginOverload(waiter, queue);
   }
 
   /** It lasts while some waiters are skipped in favor of others. */

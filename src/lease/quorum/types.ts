@@ -16,6 +16,8 @@ export type LeaseInput =
       readonly name: string;
       readonly value: Uint8Array;
       readonly wait: boolean;
+      /** Without `wait`: refuses a name that has waiters at once. Its holders may change too fast to be identified. */
+      readonly yieldsToQueue?: boolean;
       readonly timeoutMs: number;
     }
   /** Answered by `found` or `refused`. */
@@ -98,6 +100,8 @@ export interface Quorum {
 
 /** Why an `acquire` or a `lookup` failed. */
 export type Refusal =
+  /** Only with `yieldsToQueue`. */
+  | { readonly kind: "queued" }
   /** Another registration holds the name, or is about to. */
   | { readonly kind: "taken"; readonly vote: Vote }
   | ({ readonly kind: "noQuorum" } & Quorum)

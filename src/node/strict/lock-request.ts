@@ -1,11 +1,17 @@
 import { anyAborted } from "../../kernel/any-aborted.ts";
-import { InvalidArgumentError, LeaseLostError, NameTakenError } from "../../kernel/errors/errors.ts";
+import {
+  InvalidArgumentError,
+  LeaseLostError,
+  NameTakenError,
+  NoQuorumError,
+} from "../../kernel/errors/errors.ts";
 import { compareText } from "../../kernel/ids.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import { remainderOf, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import { checkSpawnOptions } from "../arguments.ts";
 import { type NodeCore, spawnProcess } from "../core.ts";
+import { NameQueuedError } from "./commands.ts";
 import type { Lease, MultiLock } from "./types.ts";
 
 const HOLDER = checkSpawnOptions(undefined, undefined, 1);
@@ -82,9 +88,11 @@ export class LockRequest {
         this.#leases.clear();
       }
     } catch (error) {
-      if (error instanceof NameTakenError) return false;
+      if (error instanceof NameTakenError || error instanceof NameQueuedError) return false;
       // A node that stops ends the process first, of which the caller knows nothing.
       core.checkOpen();
+      // A later name may have had less time than a round trip. That is a timeout, which `remainder` throws.
+      if (error instanceof NoQuorumError && this.#leases.size > 0 && this.#lost() === undefined) remainder();
       throw error;
     }
   }

@@ -45,16 +45,18 @@ test.each([1, 3])("an overloaded strict name keeps its rate on %i nodes", { tags
 });
 
 describe("a waiter that is about to time out", () => {
-  /** Queues commands 1, 2 and so on, until the first times out. Command 2 then has 10 ms left. */
-  function afterFirstTimeout({ missesTurn = true, laterTimeoutsMs = [5_000] } = {}): ScriptedQuorum {
+  /** Queues commands -1, 0, 1, 2 and so on, until the first three have timed out. Command 2 then has 10 ms left. */
+  function afterTimeouts({ missedTurns = 3, laterTimeoutsMs = [5_000] } = {}): ScriptedQuorum {
     const script = new ScriptedQuorum(1);
-    for (const [index, timeoutMs] of [400, 410, ...laterTimeoutsMs].entries()) {
-      script.step(acquire({ command: index + 1, wait: true, timeoutMs }));
+    for (const [index, timeoutMs] of [398, 399, 400, 410, ...laterTimeoutsMs].entries()) {
+      script.step(acquire({ command: index - 1, wait: true, timeoutMs }));
       script.vote(0, held(RIVAL, index + 1));
     }
-    if (missesTurn) script.step({ kind: "yourTurn", name: "x" });
-    script.advance(400);
-    if (missesTurn) script.grant(0, 10);
+    for (const [turn, ms] of [398, 1, 1].entries()) {
+      if (turn < missedTurns) script.step({ kind: "yourTurn", name: "x" });
+      script.advance(ms);
+      while (script.open(0, "acquire").length > 0) script.vote(0, held(RIVAL, turn + 1));
+    }
     return script;
   }
 
@@ -64,28 +66,28 @@ describe("a waiter that is about to time out", () => {
     return script.effectsOf("granted")[0]?.command;
   }
 
-  test("is overtaken after a missed turn", () => {
-    expect(nextHolder(afterFirstTimeout())).toBe(3);
+  test("is overtaken after three missed turns", () => {
+    expect(nextHolder(afterTimeouts())).toBe(3);
   });
 
   test("is refused only at its timeout", () => {
-    const script = afterFirstTimeout();
+    const script = afterTimeouts();
     script.advance(9);
-    expect(script.effectsOf("refused")).toHaveLength(1);
+    expect(script.effectsOf("refused")).toHaveLength(3);
     script.advance(1);
-    expect(script.effectsOf("refused")[1]).toMatchObject({ command: 2, refusal: { kind: "timeout" } });
+    expect(script.effectsOf("refused")[3]).toMatchObject({ command: 2, refusal: { kind: "timeout" } });
   });
 
   test.each([
-    ["no turn was missed", { missesTurn: false }],
+    ["only two turns were missed", { missedTurns: 2 }],
     ["it waits alone", { laterTimeoutsMs: [] }],
     ["the later waiter is about to time out too", { laterTimeoutsMs: [420] }],
   ])("keeps its place if %s", (_label, options) => {
-    expect(nextHolder(afterFirstTimeout(options))).toBe(2);
+    expect(nextHolder(afterTimeouts(options))).toBe(2);
   });
 
   test("keeps new waiters away from the servers, until the overload ends", () => {
-    const script = afterFirstTimeout();
+    const script = afterTimeouts();
     const sent = script.effectsOf("send").length;
     script.step(acquire({ command: 4, wait: true, timeoutMs: 400 }));
     expect(script.effectsOf("send")).toHaveLength(sent);
@@ -95,7 +97,7 @@ describe("a waiter that is about to time out", () => {
   });
 
   test("returns to the queue when the later waiters have left", () => {
-    const script = afterFirstTimeout();
+    const script = afterTimeouts();
     script.step({ kind: "cancel", command: 3 });
     expect(nextHolder(script)).toBe(2);
   });

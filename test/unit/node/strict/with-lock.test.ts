@@ -56,6 +56,16 @@ test("K3: ifAvailable skips only a lock that is taken", () =>
     expect(await codeOf(a.strictNames.withLock("x", never, options))).toBe("NO_QUORUM");
   }));
 
+test("K3: ifAvailable skips a lock whose holders change quickly", () =>
+  run(async (sim, a, b) => {
+    await a.strictNames.lookup("x");
+    const queue = Array.from({ length: 60 }, () => b.strictNames.withLock("x", () => {}));
+    await queue[0];
+    for (let tries = 0; tries < 5; tries += 1, await sim.sleep(3))
+      expect(await a.strictNames.withLock("x", never, { ifAvailable: true, timeoutMs: 50 })).toBeUndefined();
+    await Promise.all(queue);
+  }));
+
 test("K4: locks on the same names in opposite orders run one after the other", () =>
   run(async (sim, a, b) => {
     const steps: string[] = [];

@@ -77,6 +77,14 @@ export interface PubSub<Input = unknown, Output = Input> {
    */
   subscribe(topic: string, to: PidLike | Listener<Output>, options?: SubscribeOptions): Subscription;
   /**
+   * Subscribes at once, and yields the topic's messages. It ends on `return()` (such as `break`), when `signal` aborts, and when the
+   * node stops. If the reader falls behind by `limits.watchQueue` or `limits.watchBytes`, its next read rejects with
+   * `LimitExceededError`, and the subscription ends.
+   *
+   * @throws LimitExceededError like `subscribe`
+   */
+  messages(topic: string, options?: WatchOptions): WatchIterator<Output>;
+  /**
    * Sends a message to all subscribers. If this throws, no subscriber receives it.
    *
    * @throws InvalidArgumentError if the message does not match its schema, or if the schema itself misbehaves (the `path` then
@@ -111,6 +119,11 @@ export interface PubSubByTopic<Schemas> extends PubSub {
     to: PidLike | Listener<OutputOf<Schemas, Topic>>,
     options?: SubscribeOptions,
   ): Subscription;
+  /** Like {@link PubSub.messages}, with the output type of the topic's schema. */
+  messages<Topic extends string>(
+    topic: Topic,
+    options?: WatchOptions,
+  ): WatchIterator<OutputOf<Schemas, Topic>>;
   /** Like {@link PubSub.broadcast}, with the input type of the topic's schema. */
   broadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
   /** Like {@link PubSub.broadcastFrom}, with the input type of the topic's schema. */

@@ -18,6 +18,8 @@ interface StreamSource<T> {
   snapshot(kind: "state" | "resync"): T;
   /** Builds the `resync` event without a long stall, if the table can. The event has the state at the last step. */
   resyncInSteps?(): Iterator<void, T> | undefined;
+  /** For a source without a state: returns the error that ends a slow reader, in place of a `resync`. */
+  onBehind?(unread: number): RollcallError;
   /** Called once, when the watch ends. */
   onEnd(watch: EventStream<T>): void;
 }
@@ -61,11 +63,12 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
   ) {
     this.#budget = budget;
     this.#source = source;
+    const hasState = source.onBehind === undefined;
     // One extra slot, so that the initial state event does not count against the limit.
-    this.#queue = new BoundedQueue({ name: "watchQueue", items: watchQueue + 1 });
+    this.#queue = new BoundedQueue({ name: "watchQueue", items: watchQueue + Number(hasState) });
     this.#aborts = aborts;
     this.#signal = signal;
-    this.#queue.push({ event: source.snapshot("state"), bytes: 0, readers: 1 });
+    if (hasState) this.#queue.push({ event: source.snapshot("state"), bytes: 0, readers: 1 });
     budget.users.add(this);
     if (signal?.aborted === true) this.#stop();
     else if (signal !== undefined) aborts.add(signal, this.#stop);
@@ -123,7 +126,8 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
       this.#budget.afterFullTurn(() => this.#endResyncDelay());
     }
     this.#clear();
-    this.#needsResync = !this.#isLoading;
+    if (this.#source.onBehind === undefined) this.#needsResync = !this.#isLoading;
+    else this.end(this.#source.onBehind(count));
   }
 
   /** Ends the stream. @param error set for an abnormal end. The reader gets it after the queued events */

@@ -4,13 +4,21 @@ import { inspect } from "node:util";
  * Properties that test runners and loggers probe on any value. pino treats a value with `socket` or `setHeader` as an HTTP
  * request or response.
  */
-const PROBED_PROPERTIES = new Set([
+const PROBED_PROPERTIES = new Set(["asymmetricMatch", "toISOString", "getMonth", "socket", "setHeader"]);
+
+/**
+ * Probed properties that stay remote calls without the type's definition, because they could be its methods. Fastify treats a
+ * decorator with `getter` or `setter` as an accessor, and NestJS calls the lifecycle hooks of each provider.
+ */
+const PROBED_METHODS = new Set([
   "inspect",
-  "asymmetricMatch",
-  "toISOString",
-  "getMonth",
-  "socket",
-  "setHeader",
+  "getter",
+  "setter",
+  "onModuleInit",
+  "onApplicationBootstrap",
+  "onModuleDestroy",
+  "beforeApplicationShutdown",
+  "onApplicationShutdown",
 ]);
 
 /** What a handle refers to. */
@@ -36,9 +44,10 @@ export function makeHandle(label: string, remote: HandleTarget): object {
 }
 
 function isReserved(method: string, { hasDefinition }: HandleTarget): boolean {
-  // Without the type's definition, `inspect` could be one of its methods.
   return (
-    method in Handle.prototype || (PROBED_PROPERTIES.has(method) && (hasDefinition || method !== "inspect"))
+    method in Handle.prototype ||
+    PROBED_PROPERTIES.has(method) ||
+    (hasDefinition && PROBED_METHODS.has(method))
   );
 }
 

@@ -63,16 +63,44 @@ export class DeadlockDetector {
     const nested = turns.filter(({ chain }) => chain.length > 0);
     if (nested.length === 0) return;
     // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
-    if (outgoingCalls !== undefined) await Promise.all(nested.map((turn) => this.#checkCall(turn)));
+    if (outgoingCalls !== undefined) await this.#checkCalls(nested);
     if (!this.#isStopped) this.watch();
+  }
+
+  /** A backlog shares one search. Its calls search on their own only if the object is in a cycle, because there may be several. */
+  async #checkCalls(turns: readonly QueuedCall[]): Promise<void> {
+    if (turns.length > 1) {
+      const cycle = await this.#findOwnCycle();
+      if (cycle === undefined) return;
+      const last = cycle.at(-1);
+      const turn = last && turns.find((each) => isCall(each, last));
+      if (last && turn) this.#refuseIfHighest(turn, last, cycle.slice(0, -1));
+    }
+    const queued = new Set(this.#object.turns);
+    await Promise.all(turns.filter((turn) => queued.has(turn)).map((turn) => this.#checkCall(turn)));
+  }
+
+  /** Searches for an outgoing call that waits for itself. @returns the queued calls of its cycle, ending with the one queued here */
+  async #findOwnCycle(): Promise<readonly CallLink[] | undefined> {
+    const { outgoingCalls } = this.#object;
+    for (const [by, [type, key]] of outgoingCalls ?? []) {
+      // The first step is not counted, because this search takes one more to get back here.
+      const cycle = await this.#probe(type, key, { by, goal: by, steps: 0 }).catch(() => undefined);
+      if (cycle !== undefined && outgoingCalls?.has(by) === true) return cycle;
+    }
+    return undefined;
   }
 
   async #checkCall(turn: QueuedCall): Promise<void> {
     const goal = turn.chain.at(-1);
     if (goal === undefined) return;
     const others = await findCycle(this.#object, goal, 0, this.#probe);
+    if (others !== undefined) this.#refuseIfHighest(turn, goal, others);
+  }
+
+  #refuseIfHighest(turn: QueuedCall, goal: CallLink, others: readonly CallLink[]): void {
     const index = this.#object.turns.indexOf(turn);
-    if (others === undefined || index === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
+    if (index === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
     this.#object.turns.splice(index, 1);
     turn.refuse([CYCLE, [goal, ...others]]);
   }
@@ -101,16 +129,17 @@ export async function continueCycleSearch(
   { by, goal, steps }: CycleSearch,
   probe: CycleProbe,
 ): Promise<readonly CallLink[] | undefined> {
-  const isQueued = (): boolean =>
-    waiting.turns.some(({ chain }) => {
-      const last = chain.at(-1);
-      return last !== undefined && nameOf(last) === nameOf(by);
-    });
+  const isQueued = (): boolean => waiting.turns.some((turn) => isCall(turn, by));
   const wasQueued = isQueued();
   const rest = await findCycle(waiting, goal, steps, probe);
   if (rest !== undefined && isQueued()) return [by, ...rest];
   // The call was refused or has started. Without it in the list, a second call of the cycle would be refused.
   return wasQueued ? undefined : rest;
+}
+
+function isCall({ chain }: QueuedCall, link: CallLink): boolean {
+  const last = chain.at(-1);
+  return last !== undefined && nameOf(last) === nameOf(link);
 }
 
 function nameOf([, , pid, call]: CallLink): string {

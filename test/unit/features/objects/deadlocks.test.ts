@@ -31,7 +31,7 @@ async function setUp(seed: string, together?: () => string) {
     failureOf(nodes[0].object(Room, key, { timeoutMs: 20_000 }).visit(afterMs, keys, thenMs));
   const failuresOf = async (...calls: Promise<unknown>[]) =>
     (await shells.until(Promise.all(calls))).flatMap((end) => (end instanceof Error ? [end.cause] : []));
-  return { failuresOf, nodes, visit, visits };
+  return { failuresOf, nodes, shells, visit, visits };
 }
 
 test.each([
@@ -74,4 +74,37 @@ test("a call queued behind a deadlock runs once the deadlock is broken", async (
   const ring = [visit("x", 1_000, ["y"]), visit("y", 1_000, ["x"])];
   expect(await failuresOf(visit("z", 100, ["x"]))).toEqual([]);
   expect(await failuresOf(...ring)).toMatchObject([{ code: "CALL_CIRCLE" }]);
+});
+
+test("deadlock probes do not grow with an object's backlog", async () => {
+  const probesWith = async (backlog: number) => {
+    // `together` runs for each request, and only probes are sent while z is busy.
+    let requests = 0;
+    const { shells, visit } = await setUp("backlog", () => {
+      requests += 1;
+      return "all";
+    });
+    void visit("z", 5_000, []);
+    void visit("y", 50, ["z"]);
+    for (let index = 0; index < backlog; index += 1) void visit(`${index}`, 100, ["y"]);
+    await shells.run(500);
+    requests = 0;
+    await shells.run(1_000);
+    return requests;
+  };
+  const few = await probesWith(2);
+  expect(few).toBeGreaterThan(0);
+  expect(await probesWith(20)).toBe(few);
+});
+
+test.each([2, 16])("the first check breaks a deadlock of %i calls behind backlogs", async (size) => {
+  const { failuresOf, shells, visit, visits } = await setUp("crowded", () => "all");
+  const calls = Array.from({ length: size }, (_, index) => [
+    visit(`${index}`, 100, [`${(index + 1) % size}`]),
+    visit(`bystander ${index}`, 50, [`${index}`]),
+  ]);
+  // The checks are due after 300 and 550 ms.
+  await shells.run(400);
+  expect(visits).toHaveLength(4 * size - 1);
+  expect(await failuresOf(...calls.flat())).toMatchObject([{ code: "CALL_CIRCLE" }]);
 });

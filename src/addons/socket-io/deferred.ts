@@ -72,7 +72,7 @@ export class DeferredSenders {
     for (const session of this.#recovery.bySid.values())
       if ((session.moved?.atMs ?? -Infinity) >= sinceMs && !(sender in session.cut))
         session.cut = this.add(session, [deferral], session.cut);
-    this.tick();
+    this.settle();
   }
 
   /** A sender of 0.2.0 cannot say what it has emitted. Ends the sessions that moved here while its node ran, but was unreachable. */
@@ -140,6 +140,18 @@ export class DeferredSenders {
   }
 
   tick(): void {
+    this.settle((waiting) => {
+      const nowMs = now();
+      for (const [session, { isWithheld, untilMs }] of waiting) {
+        if (untilMs >= nowMs) continue;
+        if (isWithheld) this.#end(session);
+        else waiting.delete(session);
+      }
+    });
+  }
+
+  /** Serves the sessions whose sender is not away. It runs after every move, so it leaves the others to `onAway`. */
+  settle(onAway?: (waiting: Waiting) => void): void {
     const { mesh } = this.#host;
     for (const [sender, waiting] of this.#senders) {
       const peer = mesh.all.get(sender as Peer["pid"]);
@@ -147,12 +159,9 @@ export class DeferredSenders {
       else if (sender === mesh.self)
         this.#catchUp(waiting, new Map(waiting), this.#host.recent(originsOf(waiting)), 0);
       else if (peer?.status === "up" && isCurrent(peer)) this.#ask(peer, waiting);
-      else
-        for (const [session, { isWithheld, untilMs }] of waiting) {
-          // A sender that has closed, or is of 0.2.0, cannot say what it has sent.
-          if ((isWithheld && untilMs < now()) || (peer && peer.status !== "away")) this.#end(session);
-          else if (untilMs < now()) waiting.delete(session);
-        }
+      else if (peer === undefined || peer.status === "away") onAway?.(waiting);
+      // A sender that has closed, or is of 0.2.0, cannot say what it has sent.
+      else for (const session of waiting.keys()) this.#end(session);
     }
   }
 

@@ -208,7 +208,7 @@ export class SessionHandover {
         const cut = this.#deferred.add(session, exported.deferrals[index] ?? [], taken);
         recovery.park(Object.assign(session, { cut, inherited, moved }), data, ttlMs);
       }
-      this.#deferred.tick();
+      this.#deferred.settle();
     };
     const dropFailed = (): void => {
       for (const { session } of moving) if (session.state === "moving") recovery.drop(session, "interrupted");

@@ -29,6 +29,7 @@ export interface ChannelDefinition {
   /** The most messages that a client may get after a `reset`. */
   readonly recent: number;
   readonly presence: PresenceOption;
+  readonly presenceBatchMs: number;
 }
 
 /** The validated options of `live()`. */
@@ -42,14 +43,26 @@ export interface LiveDefinition {
   readonly args: ((visit: Visit<User>) => unknown) | undefined;
   readonly calls: readonly string[];
   readonly presence: PresenceOption;
+  readonly presenceBatchMs: number;
 }
 
 export type Definition = ChannelDefinition | LiveDefinition;
 
 type Options = Readonly<Record<string, unknown>>;
 
-const CHANNEL_KEYS = new Set(["accepts", "emits", "history", "recent", "presence", "join", "on"]);
-const LIVE_KEYS = new Set(["join", "read", "args", "calls", "presence"]);
+const CHANNEL_KEYS = new Set([
+  "accepts",
+  "emits",
+  "history",
+  "recent",
+  "presence",
+  "presenceBatchMs",
+  "join",
+  "on",
+]);
+const LIVE_KEYS = new Set(["join", "read", "args", "calls", "presence", "presenceBatchMs"]);
+/** A list that is older than this no longer shows who is present. */
+const MAX_PRESENCE_BATCH_MS = 60_000;
 const RESERVED_EVENT = /^(?:phx_|presence_|reset$)/;
 
 /** @throws InvalidArgumentError */
@@ -79,6 +92,7 @@ export function defineChannel(options: Options): ChannelDefinition {
     history: checkBoolean("history", history),
     recent: checkRecent(recent, history),
     presence: checkPresence(presence),
+    presenceBatchMs: checkPresenceBatchMs(options),
   };
 }
 
@@ -96,6 +110,7 @@ export function defineLive(pattern: string, type: AnyObjectType, options: Option
     args: args === undefined ? undefined : checkFunction("args", args, "returns the arguments of the read"),
     calls: [...calls],
     presence: checkPresence(presence),
+    presenceBatchMs: checkPresenceBatchMs(options),
   };
 }
 
@@ -140,6 +155,17 @@ function checkRecent(recent: unknown, history: unknown): number {
 function checkPresence(presence: unknown = false): PresenceOption {
   if (typeof presence === "boolean" || isSchema(presence)) return presence;
   throw new InvalidArgumentError("presence", presence, "true, false or a Standard Schema of the metadata");
+}
+
+function checkPresenceBatchMs({ presence, presenceBatchMs = 0 }: Options): number {
+  const batchMs = checkWholeNumber("presenceBatchMs", presenceBatchMs, MAX_PRESENCE_BATCH_MS, 0);
+  if (batchMs === 0 || presence) return batchMs;
+  throw new InvalidArgumentError(
+    "presenceBatchMs",
+    batchMs,
+    "left out",
+    "presenceBatchMs needs presence: true.",
+  );
 }
 
 function checkBoolean(path: string, value: unknown): boolean {

@@ -208,6 +208,11 @@ export interface Channels<U, A> extends AsyncDisposable {
        * metadata. If it refuses `{}`, a client is listed from its first `track`. Default: false.
        */
       presence?: M;
+      /**
+       * Collects presence changes for this long, and sends them as one diff. Lists lag by up to this time, including a client's
+       * first one. 0 to 60,000; needs `presence`. Default: 0, which sends each change at once.
+       */
+      presenceBatchMs?: number;
       /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
       join(context: Context<U, Side<O, "input">, Meta<M, "input">>): Maybe<boolean>;
       /** A handler for each accepted event. Its result is the reply, and must be plain JSON. */
@@ -252,6 +257,8 @@ export interface Channels<U, A> extends AsyncDisposable {
       calls?: C[];
       /** As for `channel`. */
       presence?: M;
+      /** As for `channel`. */
+      presenceBatchMs?: number;
     },
   ): Channels<
     U,

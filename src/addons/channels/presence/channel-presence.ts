@@ -33,10 +33,14 @@ export class ChannelPresence {
     // Tracking comes first, so that the topic's first list has the client itself.
     if (this.#meta !== undefined) this.#publish(this.#meta);
     this.#feed = channel.owner.withPresenceWatch(() =>
-      channel.services.presenceFeeds.subscribe(channel.topic, {
-        state: (json) => channel.checkedPush("presence_state", json),
-        diff: (frame) => channel.owner.send(frame),
-      }),
+      channel.services.presenceFeeds.subscribe(
+        channel.topic,
+        {
+          state: (json) => channel.checkedPush("presence_state", json),
+          diff: (frame) => channel.owner.send(frame),
+        },
+        channel.definition.presenceBatchMs,
+      ),
     );
   }
 
@@ -47,9 +51,11 @@ export class ChannelPresence {
    * @throws LimitExceededError
    */
   load(subscribed: Promise<void> | undefined): Promise<void> | undefined {
-    const { owner, services, topic } = this.#channel;
+    const { definition, owner, services, topic } = this.#channel;
     if (services.routing !== "bus") return subscribed;
-    this.#loading = owner.withPresenceWatch(() => services.presenceFeeds.load(topic));
+    this.#loading = owner.withPresenceWatch(() =>
+      services.presenceFeeds.load(topic, definition.presenceBatchMs),
+    );
     const { ready } = this.#loading;
     return ready === undefined ? subscribed : Promise.all([subscribed, ready]).then(() => undefined);
   }

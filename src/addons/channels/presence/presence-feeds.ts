@@ -4,6 +4,7 @@ import { type FeedSubscription, subscribeShared } from "../broadcast/feed.ts";
 import type { ChannelLimits } from "../limits/limits.ts";
 import type { Frame } from "../protocol/messages.ts";
 import { encodeBroadcast } from "../protocol/wire.ts";
+import { PresenceBatch } from "./presence-batch.ts";
 import { PresenceTexts } from "./presence-texts.ts";
 
 /** A client that follows the presences of a topic. Its methods must not throw. */
@@ -29,7 +30,7 @@ interface Feed {
 
 /**
  * Sends presences to the clients of this node. A topic has one watch, and one table that is built from the watch's events. So the
- * state that a client gets always fits the diffs that follow.
+ * state that a client gets always fits the diffs that follow. A batch changes the table only when it is sent.
  */
 export class PresenceFeeds {
   readonly #presence: Presence;
@@ -44,8 +45,8 @@ export class PresenceFeeds {
   }
 
   /** @throws LimitExceededError if the node allows no more watches */
-  subscribe(topic: string, follower: Follower): FeedSubscription {
-    const feed = this.#feeds.get(topic) ?? this.#open(topic);
+  subscribe(topic: string, follower: Follower, batchMs = 0): FeedSubscription {
+    const feed = this.#feeds.get(topic) ?? this.#open(topic, batchMs);
     return subscribeShared(this.#feeds, topic, feed, {
       start: () => {
         feed.followers.add(follower);
@@ -61,8 +62,8 @@ export class PresenceFeeds {
    *
    * @throws LimitExceededError if the node allows no more watches
    */
-  load(topic: string): FeedSubscription {
-    const feed = this.#feeds.get(topic) ?? this.#open(topic);
+  load(topic: string, batchMs: number): FeedSubscription {
+    const feed = this.#feeds.get(topic) ?? this.#open(topic, batchMs);
     return subscribeShared(this.#feeds, topic, feed, {
       ready: feed.hasState ? undefined : feed.loaded,
       close: () => feed.stopping.abort(),
@@ -73,7 +74,7 @@ export class PresenceFeeds {
     gauges.releases({ presenceFeeds: this.#feeds.size });
   }
 
-  #open(topic: string): Feed {
+  #open(topic: string, batchMs: number): Feed {
     const stopping = new AbortController();
     const texts = new PresenceTexts((key, error) =>
       this.#logger.warn(
@@ -87,16 +88,18 @@ export class PresenceFeeds {
       onLoaded = resolve;
     });
     const feed: Feed = { texts, followers: new Set(), stopping, subscriptions: 0, hasState: false, loaded };
+    const batch = new PresenceBatch(batchMs, (event) => this.#apply(topic, feed, event));
     void (async () => {
       try {
         for await (const event of watch) {
-          this.#apply(topic, feed, event);
+          batch.add(event);
           onLoaded();
         }
       } catch (error) {
         // The node has failed, which closes all connections.
         this.#logger.debug({ topic, error }, "Presences are no longer watched.");
       }
+      batch.clear();
       onLoaded();
     })();
     return feed;

@@ -18,7 +18,8 @@ import { NatsServer } from "../../support/servers/nats-server.ts";
 import { PostgresServer } from "../../support/servers/postgres-server.ts";
 
 let archive: PackedArchive;
-const followed = new Set<string>();
+/** `frameworks.test.ts` follows the one page that needs an install from the registry. */
+const followed = new Set(["docs/guides/frameworks.md"]);
 
 beforeAll(async () => {
   archive = await PackedArchive.create();

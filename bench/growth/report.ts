@@ -1,4 +1,4 @@
-import { written } from "../results/report.ts";
+import { grouped, written } from "../results/report.ts";
 
 /** What is measured for one item, and its heading. */
 export const COSTS = [
@@ -26,7 +26,7 @@ export function writeTable(curves: readonly Curve[]): string {
     ...curves.flatMap(({ name, points }) =>
       points.map((point, index) => [
         index === 0 ? name : "",
-        written(point.size),
+        grouped(point.size),
         ...COSTS.map(([cost]) => (point[cost] > 0 ? written(point[cost]) : "–")),
       ]),
     ),

@@ -7,6 +7,9 @@ import { summarize } from "./statistics.ts";
 /** Student's t for a two-sided 95 % interval, by degrees of freedom from 1. The last one stands for all higher ones. */
 const T_95 = [12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23, 2.2, 2.18, 2.16, 2.14, 2.13];
 
+/** One more than on the pages, because a comparison must show changes of a few percent. */
+const DIGITS = 3;
+
 /** One row on both commits, in processes that were started for this pass. */
 export interface Pass {
   readonly now: Outcome;
@@ -111,11 +114,12 @@ export function writeComparison(commit: string, row: Comparison): string {
     const shown = row.verdict === "skipped" ? `skipped, fails on ${commit}` : "**failed**";
     return `| ${row.name} | | | | ${shown}: ${row.reason} | | |`;
   }
-  const pair = ({ now, before }: Change): string => `${written(before)} → ${written(now)}`;
+  const pair = ({ now, before }: Change): string => `${written(before, DIGITS)} → ${written(now, DIGITS)}`;
+  const ratioText = (ratio: number): string => writeRatio(ratio, ratio < 1 ? DIGITS - 1 : DIGITS);
   const line = (label: string, { figure, verdict }: JudgedChange, costs: readonly string[]): string => {
-    const interval = figure.interval?.map(writeRatio).join(" – ") ?? "";
+    const interval = figure.interval?.map(ratioText).join(" – ") ?? "";
     const shown = verdict === "worse" ? "**worse**" : verdict;
-    return `| ${[label, pair(figure), writeRatio(figure.ratio), interval, shown, ...costs].join(" | ")} |`;
+    return `| ${[label, pair(figure), ratioText(figure.ratio), interval, shown, ...costs].join(" | ")} |`;
   };
   return [
     line(`${row.name}, ${row.unit}`, row, [pair(row.cpuMicroseconds), pair(row.allocatedBytes)]),

@@ -22,6 +22,9 @@ export function reasonOf(error: unknown): string {
   return (error instanceof Error ? error.message : String(error)).split("\n")[0] ?? "";
 }
 
+/** Rounds differ too much for a third digit to mean anything. */
+const SIGNIFICANT_DIGITS = 2;
+
 const HEADINGS = ["", "Rollcall", "range", "beside", "its figure", "ratio", "range"] as const;
 
 /** The columns that hold words. All others hold figures. */
@@ -131,11 +134,13 @@ function ratioRange(reference: Reference): string {
   return `${writeRatio(Math.min(...ratios))} – ${writeRatio(Math.max(...ratios))}`;
 }
 
-/** With at least two significant digits, however small it is. */
-export function writeRatio(ratio: number): string {
-  if (ratio === Number.POSITIVE_INFINITY) return "∞";
-  if (ratio === 0 || ratio >= 10) return written(ratio);
-  return ratio < 0.1 ? ratio.toPrecision(2) : ratio.toFixed(2);
+/** Keeps trailing zeros, as in "1.0". */
+export function writeRatio(ratio: number, digits = SIGNIFICANT_DIGITS): string {
+  if (ratio === 0) return "0";
+  return ratio.toLocaleString("en-US", {
+    minimumSignificantDigits: digits,
+    maximumSignificantDigits: digits,
+  });
 }
 
 /** A figure means nothing without what was done for it. */
@@ -163,14 +168,14 @@ function notesOf({
   ];
 }
 
-/** Three digits that count, or all before the point. */
-export function written(figure: number): string {
-  if (figure >= 100) return grouped(figure);
-  if (Number.isInteger(figure)) return String(figure);
-  return figure >= 10 ? figure.toFixed(1) : figure.toFixed(2);
+/** A measured figure. A count, such as 9 failed calls, gets no decimals. */
+export function written(figure: number, digits = SIGNIFICANT_DIGITS): string {
+  if (!Number.isInteger(figure)) return writeRatio(figure, digits);
+  return figure.toLocaleString("en-US", { maximumSignificantDigits: digits });
 }
 
-function grouped(figure: number): string {
+/** An exact number, such as the size of a scenario. */
+export function grouped(figure: number): string {
   return Math.round(figure)
     .toString()
     .replace(/\B(?=(\d{3})+$)/g, ",");

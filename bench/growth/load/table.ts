@@ -1,6 +1,6 @@
 import { NatsServer } from "../../../test/support/servers/nats-server.ts";
 import { RedisServer } from "../../../test/support/servers/redis-server.ts";
-import { written } from "../../results/report.ts";
+import { grouped, writeRatio, written } from "../../results/report.ts";
 import { BACKLOGS } from "./backlogs.ts";
 import { LIMITS } from "./limits.ts";
 import type { Scenario } from "./scenario.ts";
@@ -40,7 +40,7 @@ export async function measureRow(
   try {
     const [tenth, full] = await runWorker({ name, size, quick, natsPort: nats.port, redisPort: redis?.port });
     const ratio = full.itemUs / tenth.itemUs;
-    figures = [written(tenth.itemUs), written(full.itemUs), ratio.toFixed(2), written(full.stallMs)];
+    figures = [written(tenth.itemUs), written(full.itemUs), writeRatio(ratio), written(full.stallMs)];
     for (const { itemBytes } of [tenth, full])
       figures.push(itemBytes === undefined ? "–" : written(itemBytes));
     if (ratio > MAX_RATIO && !quick) result = "grows";
@@ -50,7 +50,7 @@ export async function measureRow(
     result = "fails";
   }
   return {
-    row: `| \`${name}\` | ${[written(size), ...figures, result].join(" | ")} |`,
+    row: `| \`${name}\` | ${[grouped(size), ...figures, result].join(" | ")} |`,
     isOk: result === "ok",
   };
 }

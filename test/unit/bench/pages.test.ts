@@ -70,10 +70,10 @@ test("both pages get the same date, machine and ratios", () => {
 
 test.each([
   ["a lower rate is bold", "strict-64", { redlock: 600 }, "300 | `redlock` | 600 | **0.50**"],
-  ["a higher rate is plain", "strict-64", { redlock: 150 }, "300 | `redlock` | 150 | 2.00"],
-  ["a longer time is bold", "strict", { redlock: 150 }, "300 | `redlock` | 150 | **2.00**"],
-  ["a tie is plain", "strict", { redlock: 299 }, "300 | `redlock` | 299 | 1.00"],
-  ["the best rival is named", "socket-io-all", { best: 200, next: 100 }, "300 | best | 200 | 1.50"],
+  ["a higher rate is plain", "strict-64", { redlock: 150 }, "300 | `redlock` | 150 | 2.0"],
+  ["a longer time is bold", "strict", { redlock: 150 }, "300 | `redlock` | 150 | **2.0**"],
+  ["a tie is plain", "strict", { redlock: 299 }, "300 | `redlock` | 300 | 1.0"],
+  ["the best rival is named", "socket-io-all", { best: 200, next: 100 }, "300 | best | 200 | 1.5"],
   ["a missing reference has no figure", "register", {}, "register a name, median µs | 300 | – | –"],
   ["a missing benchmark keeps no old figure", "joins", {}, "calls a second | – | – | –"],
 ])("on the users' page, %s", (_, name, references, cells) => {

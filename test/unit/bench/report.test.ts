@@ -1,5 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { type BenchReport, replaceFigures, writeRatio, writeReport } from "../../../bench/results/report.ts";
+import {
+  type BenchReport,
+  replaceFigures,
+  writeRatio,
+  writeReport,
+  written,
+} from "../../../bench/results/report.ts";
 import type { Outcome, Row } from "../../../bench/runner/contest-run.ts";
 
 const outcome: Outcome = {
@@ -55,7 +61,7 @@ describe("the benchmark report", () => {
     expect(new Set(table.map((line) => line.length)).size).toBe(1);
     expect(new Set(table.map((line) => line.split("|").length)).size).toBe(1);
     expect(table.join("\n")).toMatch(
-      /joins a second .* 1,000 .* plain publish .* 0\.40 .*\n.* plain request .* 2\.00 .*\n.*longest wait, ms .* 7 /,
+      /joins a second .* 1,000 .* plain publish .* 0\.40 .*\n.* plain request .* 2\.0 .*\n.*longest wait, ms .* 7 /,
     );
   });
 
@@ -96,15 +102,25 @@ test.each([
   [34 / 39_659, "0.00086"],
   [0.058, "0.058"],
   [0, "0"],
-  [1, "1.00"],
-  [697.12, "697"],
+  [1, "1.0"],
+  [9.96, "10"],
+  [697.12, "700"],
 ])("the ratio %d is written as %s", (ratio, text) => {
   expect(writeRatio(ratio)).toBe(text);
 });
 
+test.each([
+  [1_274_933, "1,300,000"],
+  [99.8, "100"],
+  [8.02, "8.0"],
+  [9, "9"],
+])("the figure %d is written as %s", (figure, text) => {
+  expect(written(figure)).toBe(text);
+});
+
 test("an infinite ratio survives saving the report as JSON", () => {
   const references = [{ ...outcome, ratios: [1, Number.POSITIVE_INFINITY] }];
-  expect(reportOf(JSON.parse(JSON.stringify([{ ...row, references }])))).toContain("1.00 – ∞");
+  expect(reportOf(JSON.parse(JSON.stringify([{ ...row, references }])))).toContain("1.0 – ∞");
 });
 
 test("extra metrics that a benchmark leaves out of the table are listed below it", () => {

@@ -182,6 +182,12 @@ export class EventStream<T> implements WatchIterator<T>, Evictable {
     return { value: undefined, done: true };
   }
 
+  /** Wrappers such as GraphQL's `withFilter` call this without checking that it exists. */
+  async throw(error?: unknown): Promise<never> {
+    this.#stop();
+    throw error;
+  }
+
   [Symbol.asyncIterator](): WatchIterator<T> {
     return this;
   }

@@ -55,6 +55,12 @@ describe.each(ROUTINGS)("pubsub.messages with routing %s", (routing) => {
       expect(await last).toEqual(DONE);
     }));
 
+  test("throw ends the subscription, and rejects with its argument", () =>
+    run(async ({ node, own }) => {
+      await expect(own.messages("quiet").throw?.(new Error("failed"))).rejects.toThrow("failed");
+      expect(node.stats().subscriptions).toBe(0);
+    }));
+
   test.each([
     ["watchQueue", 19],
     ["watchBytes", 100_000],

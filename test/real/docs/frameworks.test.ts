@@ -116,15 +116,16 @@ async function operate(port: number, query: string): Promise<WebSocket> {
 }
 
 /** Answers each line of input with the node's counts, once the other nodes know its subscriptions. */
-const PRINT_COUNTS = `process.stdin.on("data", async (line) => {
+const PRINT_COUNTS = `const idle = node.stats().processes;
+process.stdin.on("data", async (line) => {
   const { subscriptions, processes } = node.stats();
   await node.settled();
-  console.log(String(line).trim(), subscriptions, "subscriptions,", processes, "processes");
+  console.log(String(line).trim(), subscriptions, "subscriptions,", processes - idle, "processes");
 });`;
 
-async function startCounted(reader: DocReader) {
-  await edit(reader, "graphql.ts", "const schema", `${PRINT_COUNTS}\nconst schema`);
-  const { program, port } = await start(reader, "graphql.ts");
+async function startCounted(reader: DocReader, file = "graphql.ts") {
+  await edit(reader, file, "const pubsub", `${PRINT_COUNTS}\nconst pubsub`);
+  const { program, port } = await start(reader, file);
   let round = 0;
   const hasSubscribers = (count: number) =>
     eventually(
@@ -138,8 +139,24 @@ async function startCounted(reader: DocReader) {
       },
       { what: () => `${count} subscribers, not ${program.lines.at(-1)}` },
     );
-  return { port, hasSubscribers };
+  return { program, port, hasSubscribers };
 }
+
+test("server-sent events end when their client leaves, and before the drain", async () => {
+  await using reader = await openGuide();
+  const route = 'app.get("/say", async () => String(pubsub.broadcast("news", "hello")));';
+  await edit(reader, "fastify.ts", "const closing", `${route}\nconst closing`);
+  const { program, port, hasSubscribers } = await startCounted(reader, "fastify.ts");
+  const get = (path: string) => fetch(`http://127.0.0.1:${port}/${path}`);
+  const [leaving, staying] = [get("news"), get("news")];
+  await hasSubscribers(2);
+  await get("say");
+  await (await leaving).body?.cancel();
+  await hasSubscribers(1);
+  program.signal("SIGTERM");
+  expect(await (await staying).text()).toBe('data: "hello"\n\n');
+  await program.says("drained");
+});
 
 test("a GraphQL subscriber gets another node's broadcast, and that node drains", async () => {
   await using reader = await openGuide();

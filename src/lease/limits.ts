@@ -21,7 +21,7 @@ export const HANDOVER = { share: 0.5, maxMs: 1_000 } as const;
  * A node then queues `batch` waiters at a time. With one, every handover would cross the bus. This does not affect
  * waiters whose timeout is `patientTimeouts` times that of the waiter that missed its turn.
  */
-export const OVERLOAD = { missedTurns: 3, batch: 2, patientTimeouts: 2 } as const;
+export const OVERLOAD = { missedTurns: 3, batch: 2, patientTimeouts: 1.1 } as const;
 
 /** The highest token. Every store and language can represent integers up to this value. As microseconds, it is the year 2255. */
 export const MAX_TOKEN = Number.MAX_SAFE_INTEGER;

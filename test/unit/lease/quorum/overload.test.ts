@@ -96,6 +96,13 @@ describe("a waiter that is about to time out", () => {
     expect(nextHolder(script)).toBe(4);
   });
 
+  test("does not delay a new waiter with a somewhat longer timeout", () => {
+    const script = afterTimeouts();
+    const sent = script.effectsOf("send").length;
+    script.step(acquire({ command: 4, wait: true, timeoutMs: 450 }));
+    expect(script.effectsOf("send")).toHaveLength(sent + 1);
+  });
+
   test("returns to the queue when the later waiters have left", () => {
     const script = afterTimeouts();
     script.step({ kind: "cancel", command: 3 });

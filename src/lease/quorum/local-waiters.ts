@@ -33,6 +33,8 @@ interface Overload {
   readonly deferred: Set<LocalWaiter>;
   /** They were about to time out when it was their turn to be admitted. */
   readonly skipped: Set<LocalWaiter>;
+  /** The claim of the newest waiter that got the name. Skipped waiters before it do not return, so grants stay in order. */
+  grantedClaim: number;
 }
 
 /**
@@ -81,6 +83,8 @@ export class LocalWaiters {
     if (queue[index] !== waiter) return;
     queue.splice(index, 1);
     this.#size -= 1;
+    if (overload !== undefined && waiter.isGranted)
+      overload.grantedClaim = Math.max(overload.grantedClaim, waiter.claim);
     if (overload?.admitted.delete(waiter) === true) this.#admitNext(name, overload);
     else if (waiter.hasMissedTurn) this.#onMissedTurn(waiter, queue);
     if (waiter.isGranted || queue.length === 0) this.#missedTurns.delete(name);
@@ -127,6 +131,7 @@ export class LocalWaiters {
       patientMs,
       admitted,
       skipped,
+      grantedClaim: former?.grantedClaim ?? 0,
       deferred: new Set([...deferred, ...(former?.deferred ?? [])]),
     });
   }
@@ -142,6 +147,7 @@ export class LocalWaiters {
     const goesOn = admitted.size > 0 && skipped.size > 0;
     if (!goesOn) this.#overloads.delete(name);
     for (const waiter of goesOn ? [...admitted] : [...skipped, ...admitted, ...deferred]) {
+      if (skipped.has(waiter) && waiter.claim < overload.grantedClaim) continue;
       this.#insert(waiter);
       waiter.resume();
     }

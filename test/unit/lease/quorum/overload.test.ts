@@ -103,6 +103,15 @@ describe("a waiter that is about to time out", () => {
     expect(script.effectsOf("send")).toHaveLength(sent + 1);
   });
 
+  test("does not get the name after a later waiter", () => {
+    const script = afterTimeouts();
+    nextHolder(script);
+    script.step({ kind: "yourTurn", name: "x" });
+    expect(script.open(0, "acquire")).toEqual([]);
+    script.advance(10);
+    expect(script.effectsOf("refused")[3]).toMatchObject({ command: 2, refusal: { kind: "timeout" } });
+  });
+
   test("returns to the queue when the later waiters have left", () => {
     const script = afterTimeouts();
     script.step({ kind: "cancel", command: 3 });

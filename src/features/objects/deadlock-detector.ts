@@ -114,8 +114,9 @@ export async function findCycle(
   probe: CycleProbe,
 ): Promise<readonly CallLink[] | undefined> {
   if (steps >= MAX_CYCLE_LENGTH) return undefined;
+  // This comes first, because each probe of another call costs a round trip.
+  for (const by of outgoingCalls?.keys() ?? []) if (nameOf(by) === nameOf(goal)) return [];
   for (const [by, [type, key]] of outgoingCalls ?? []) {
-    if (nameOf(by) === nameOf(goal)) return [];
     const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
     // A call that has ended meanwhile shows that the cycle is already broken.
     if (rest !== undefined && outgoingCalls?.has(by) === true) return rest;

@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { findCycle } from "../../../../src/features/objects/deadlock-detector.ts";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import type { ObjectType, Self } from "../../../../src/features/objects/types.ts";
 import { pause } from "../../../../src/kernel/time/clock.ts";
@@ -107,4 +108,12 @@ test.each([2, 16])("the first check breaks a deadlock of %i calls behind backlog
   await shells.run(400);
   expect(visits).toHaveLength(4 * size - 1);
   expect(await failuresOf(...calls.flat())).toMatchObject([{ code: "CALL_CIRCLE" }]);
+});
+
+test("a deadlock search probes no other call of the object that has its goal", async () => {
+  const links = [1, 2].map((call) => ["room", "a", "pid", call] as never);
+  const outgoingCalls = new Map(links.map((link) => [link, ["room", "b"] as never]));
+  const probe = vi.fn(async () => undefined);
+  expect(await findCycle({ outgoingCalls, turns: [] }, links[1] as never, 0, probe)).toEqual([]);
+  expect(probe).not.toHaveBeenCalled();
 });

@@ -82,7 +82,8 @@ export async function abandonAfterFailure(
   if (run.failure === undefined) return started;
   const waitEnded = new AbortController();
   const endOfWait = untilAborted(member.signal, untilAborted(waitEnded.signal, started));
-  if (await core.drainDeadline.wait("stopCallbacks", HANDLER_GRACE_MS, endOfWait)) return started;
+  const graceMs = Math.max(HANDLER_GRACE_MS, core.limits.singletonMs);
+  if (await core.drainDeadline.wait("stopCallbacks", graceMs, endOfWait)) return started;
   // Otherwise each abandoned `start` would leave a listener on the member's signal.
   waitEnded.abort();
   log.warn({ singleton: name }, ABANDONED_WARNING);

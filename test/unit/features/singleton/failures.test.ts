@@ -60,6 +60,17 @@ describe.each([false, true])("with strict: %s", (strict) => {
     }),
   );
 
+  test("J9: limits.singletonMs gives a failed start more time", () =>
+    run(
+      async (sim, [node]) => {
+        const { handed, start } = restarting(() => sleep(15_000).then(() => ({ stop: () => "second" })));
+        node.singleton("job", start, { strict });
+        await sim.sleep(20_000);
+        expect(handed).toEqual([undefined, "first", "second"]);
+      },
+      { options: { limits: { singletonMs: 20_000 } } },
+    ));
+
   test("S3: a drain hands over to a node in a long backoff", { tags: "slow" }, () =>
     run(
       async (sim, [a, b]) => {

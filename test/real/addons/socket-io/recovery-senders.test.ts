@@ -146,6 +146,8 @@ describe.concurrent("an operation that a moved session lacks", () => {
     for (const { io } of [a, b]) io.on("connection", welcome);
     await untilServersKnown([first, second, a, b]);
     const [staying, missing, other] = [await clientOf(a), await clientOf(a), await clientOf(a)];
+    // The new server orders the joins and the emit by clock offsets, which are only as exact as the link's latency.
+    await pause(500);
     emitter.to([staying.id, missing.id]).emit("note", "before");
     expect([await missing.move(b), await other.move(b)]).toEqual([true, true]);
     proxy.heal();

@@ -45,6 +45,23 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "a refused one-way message to an object is counted, but not logged":
       "A discarded message now causes a warning.",
   },
+  "test/real/tools/sim.test.ts": {
+    'the simulator rejects the invalid command-line arguments ["--workload","moon"], and prints its usage':
+      "The list has a new workload.",
+  },
+  "test/unit/cli/program.test.ts": {
+    "has all of its options documented in the reference": "The release's manual lacks the new --timeout-ms.",
+  },
+  "test/unit/features/objects/host/activation/activation-lifecycle.test.ts": {
+    "a save during onAlarm keeps the alarm due until the handler returns":
+      "Its fake of an internal interface lacks a new member.",
+    "the warning about a failed onAlarm says that the hook will run again":
+      "Its fake of an internal interface lacks a new member.",
+  },
+  "test/unit/features/objects/host/host-tables.test.ts": {
+    "the backoff after a failed object start doubles, and resets on success":
+      "It compares an internal record, which has new fields.",
+  },
   "test/unit/features/objects/host/shards/handover-messages.test.ts": {
     "a shard that moves back to its previous node gets its object states back exactly once":
       "Its fake of an internal interface lacks a new member.",

@@ -25,7 +25,7 @@ test("the backoff after a failed object start doubles, and resets on success", (
   const expectPause = (ms: number): void => {
     starts.failed("x", "why");
     clock.advanceBy(ms - 1);
-    expect(starts.activeBackoff("x")).toEqual({ cause: "why" });
+    expect(starts.activeBackoff("x")).toMatchObject({ cause: "why", remainingMs: 1 });
     clock.advanceBy(1);
     expect(starts.activeBackoff("x")).toBeUndefined();
   };

@@ -47,6 +47,8 @@ export interface Stream {
 
 export const STATE: Stream = { family: STATE_FAMILY, prelude: new Uint8Array(0) };
 export const USER: Stream = { family: USER_FAMILY, prelude: new Uint8Array(0) };
+/** Like `USER` on the wire. It marks sends that go back to their sender, so that the outbox reports their loss as that of sends. */
+export const RETURNED: Stream = { ...USER };
 export const FLOW: Stream = { family: FLOW_FAMILY, prelude: new Uint8Array(0) };
 
 /** True if segments of this family count as state, which is sequenced separately from user messages and never resent. */

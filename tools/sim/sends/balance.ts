@@ -80,9 +80,9 @@ function isCountable({ sendPlan }: SendSimulation, { exceptions, location }: Mes
   );
 }
 
-/** A sender whose deadline passes may not learn that a host has taken its message over. Then both can report it. */
+/** A sender that is cut off, or whose deadline passes, may not learn that a host has its message. Then both can report it. */
 function mayCountTwice({ exceptions, sender }: Message): boolean {
-  return sender.state === "gone" && exceptions.has("deadline");
+  return exceptions.has("crashOrSplit") || (sender.state === "gone" && exceptions.has("deadline"));
 }
 
 function checkReasons(world: SendSimulation, fail: (invariant: string, seen: string) => never): void {

@@ -24,9 +24,13 @@ beforeAll(async () => {
 beforeAll(async () => {
   frameworks = await archive.newFolder();
   await cp("scripts/frameworks", frameworks, { recursive: true });
-  await promisify(execFile)("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund"], {
-    cwd: frameworks,
-  });
+  await promisify(execFile)(
+    "npm",
+    ["ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"],
+    {
+      cwd: frameworks,
+    },
+  );
 });
 
 async function openGuide(): Promise<DocReader> {
@@ -145,16 +149,17 @@ async function startCounted(reader: DocReader, file = "graphql.ts") {
 test("server-sent events end when their client leaves, and before the drain", async () => {
   await using reader = await openGuide();
   const route = 'app.get("/say", async () => String(pubsub.broadcast("news", "hello")));';
-  await edit(reader, "fastify.ts", "const closing", `${route}\nconst closing`);
+  await edit(reader, "fastify.ts", "const streams", `${route}\nconst streams`);
   const { program, port, hasSubscribers } = await startCounted(reader, "fastify.ts");
   const get = (path: string) => fetch(`http://127.0.0.1:${port}/${path}`);
-  const [leaving, staying] = [get("news"), get("news")];
+  const [leaving, staying] = [await get("news"), await get("news")];
   await hasSubscribers(2);
   await get("say");
-  await (await leaving).body?.cancel();
+  const event = await staying.body?.getReader().read();
+  expect(new TextDecoder().decode(event?.value)).toBe('data: "hello"\n\n');
+  await leaving.body?.cancel();
   await hasSubscribers(1);
   program.signal("SIGTERM");
-  expect(await (await staying).text()).toBe('data: "hello"\n\n');
   await program.says("drained");
 });
 

@@ -17,8 +17,10 @@ const FILES: Readonly<Record<string, readonly string[]>> = {
   "they install Next.js": ["next/"],
 };
 
-/** These tests compare the release's docs or programs with today's sources, so any addition or rewording would fail them. */
 export const LEFT_OUT_TITLES = [
+  // It races a join against an emit, and can fail on the release's own build. Today's copy of the test separates the two.
+  "when a long-disconnected Socket.IO emitter returns",
+  // These compare the release's docs or programs with today's sources, so any addition or rewording would fail them.
   "the API reference covers every",
   "the troubleshooting page lists every error code",
   "the troubleshooting page quotes warnings",

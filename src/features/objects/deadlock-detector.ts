@@ -1,10 +1,16 @@
-import type { Cancel, Clock } from "../../kernel/time/clock.ts";
+import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { type Cancel, type Clock, monotonicNow } from "../../kernel/time/clock.ts";
 import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messages.ts";
 
 /** Deadlock detection starts when a call from another object has been queued for this long. */
 const CHECK_MS = 250;
 /** Longest call cycle that is detected. Calls in longer cycles time out. */
 export const MAX_CYCLE_LENGTH = 16;
+/** How many searches a running call remembers. A forgotten search only repeats some probes. */
+const MAX_REMEMBERED_SEARCHES = 10_000;
+
+/** By the `outgoingCalls` of a running call: the searches that have reached it, with their fewest steps. */
+const visits = new WeakMap<object, Map<string, number>>();
 
 /** Continues a cycle search on the node that owns the given object. */
 export type CycleProbe = (
@@ -84,8 +90,9 @@ export class DeadlockDetector {
   async #findOwnCycle(): Promise<readonly CallLink[] | undefined> {
     const { outgoingCalls } = this.#object;
     for (const [by, [type, key]] of outgoingCalls ?? []) {
+      const id = this.#searchId("outgoing", by);
       // The first step is not counted, because this search takes one more to get back here.
-      const cycle = await this.#probe(type, key, { by, goal: by, steps: 0 }).catch(() => undefined);
+      const cycle = await this.#probe(type, key, { by, goal: by, id, steps: 0 }).catch(() => undefined);
       if (cycle !== undefined && outgoingCalls?.has(by) === true) return cycle;
     }
     return undefined;
@@ -94,8 +101,12 @@ export class DeadlockDetector {
   async #checkCall(turn: QueuedCall): Promise<void> {
     const goal = turn.chain.at(-1);
     if (goal === undefined) return;
-    const others = await findCycle(this.#object, goal, 0, this.#probe);
+    const others = await findCycle(this.#object, goal, 0, this.#probe, this.#searchId("queued", goal));
     if (others !== undefined) this.#refuseIfHighest(turn, goal, others);
+  }
+
+  #searchId(kind: "outgoing" | "queued", goal: CallLink): string {
+    return `${kind} ${nameOf(goal)} ${monotonicNow(this.#clock)}`;
   }
 
   #refuseIfHighest(turn: QueuedCall, goal: CallLink, others: readonly CallLink[]): void {
@@ -112,14 +123,16 @@ export async function findCycle(
   goal: CallLink,
   steps: number,
   probe: CycleProbe,
+  id?: string,
 ): Promise<readonly CallLink[] | undefined> {
-  if (steps >= MAX_CYCLE_LENGTH) return undefined;
+  if (outgoingCalls === undefined || steps >= MAX_CYCLE_LENGTH) return undefined;
+  if (id !== undefined && !visit(outgoingCalls, id, steps)) return undefined;
   // This comes first, because each probe of another call costs a round trip.
-  for (const by of outgoingCalls?.keys() ?? []) if (nameOf(by) === nameOf(goal)) return [];
-  for (const [by, [type, key]] of outgoingCalls ?? []) {
-    const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
+  for (const by of outgoingCalls.keys()) if (nameOf(by) === nameOf(goal)) return [];
+  for (const [by, [type, key]] of outgoingCalls) {
+    const rest = await probe(type, key, { by, goal, id, steps: steps + 1 }).catch(() => undefined);
     // A call that has ended meanwhile shows that the cycle is already broken.
-    if (rest !== undefined && outgoingCalls?.has(by) === true) return rest;
+    if (rest !== undefined && outgoingCalls.has(by)) return rest;
   }
   return undefined;
 }
@@ -127,15 +140,27 @@ export async function findCycle(
 /** Handles a probe from another node by continuing the cycle search from a local object. */
 export async function continueCycleSearch(
   waiting: WaitGraphNode,
-  { by, goal, steps }: CycleSearch,
+  { by, goal, id, steps }: CycleSearch,
   probe: CycleProbe,
 ): Promise<readonly CallLink[] | undefined> {
   const isQueued = (): boolean => waiting.turns.some((turn) => isCall(turn, by));
   const wasQueued = isQueued();
-  const rest = await findCycle(waiting, goal, steps, probe);
+  const rest = await findCycle(waiting, goal, steps, probe, id);
   if (rest !== undefined && isQueued()) return [by, ...rest];
   // The call was refused or has started. Without it in the list, a second call of the cycle would be refused.
   return wasQueued ? undefined : rest;
+}
+
+/**
+ * Returns false if the search has been here with as many steps left. Without this check, a search among objects that all call each
+ * other follows every path, and their number grows exponentially.
+ */
+function visit(outgoingCalls: object, id: string, steps: number): boolean {
+  const searches = visits.get(outgoingCalls) ?? new Map<string, number>();
+  if (steps >= (searches.get(id) ?? MAX_CYCLE_LENGTH)) return false;
+  visits.set(outgoingCalls, searches);
+  evictOldest(searches.set(id, steps), MAX_REMEMBERED_SEARCHES);
+  return true;
 }
 
 function isCall({ chain }: QueuedCall, link: CallLink): boolean {

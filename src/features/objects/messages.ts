@@ -106,6 +106,8 @@ export interface CycleSearch {
   /** The call that the search followed to reach this object. */
   readonly by: CallLink;
   readonly goal: CallLink;
+  /** Identifies the search. Nodes before 0.6.0 neither set it nor pass it on. */
+  readonly id?: string | undefined;
   readonly steps: number;
 }
 

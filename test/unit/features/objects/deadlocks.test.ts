@@ -117,3 +117,35 @@ test("a deadlock search probes no other call of the object that has its goal", a
   expect(await findCycle({ outgoingCalls, turns: [] }, links[1] as never, 0, probe)).toEqual([]);
   expect(probe).not.toHaveBeenCalled();
 });
+
+test.each([5, 8])("%i objects that all call each other need few deadlock probes", async (size) => {
+  const { nodes, shells } = await startCluster("dense", "a", "b");
+  const keys = Array.from({ length: size }, (_, index) => `${index}`);
+  const maxRequests = 10 * size ** 4;
+  const outcomes = new Set<unknown>();
+  let requests = 0;
+  const Room = defineObject<number, Calls, Record<never, never>>("room", {
+    state: () => 0,
+    together() {
+      requests += 1;
+      if (requests > maxRequests) throw new Error("too many probes");
+      return "all";
+    },
+    calls: {
+      async visit(self, afterMs, others) {
+        await pause(shells.clock, afterMs);
+        const calls = others
+          .filter((key) => key !== self.key)
+          .map((key) => self.object(Named, key).visit(0, []));
+        for (const end of await Promise.allSettled(calls))
+          outcomes.add(end.status === "rejected" ? end.reason.code : "answered");
+      },
+    },
+  });
+  for (const node of nodes) node.host(Room);
+  await shells.run(1_000);
+  const visit = (key: string, others: string[]) => nodes[0].object(Room, key).visit(100, others);
+  await shells.until(Promise.allSettled([visit("bystander", ["0"]), ...keys.map((key) => visit(key, keys))]));
+  expect(requests).toBeLessThan(maxRequests);
+  expect(outcomes).toEqual(new Set(["CALL_CIRCLE", "answered"]));
+});

@@ -1,6 +1,9 @@
+import { TimeoutError } from "../../kernel/errors/errors.ts";
 import { capTimeout, FOREVER_MS, monotonicNow } from "../../kernel/time/clock.ts";
-import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { formatOperation, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { Shell } from "../shell.ts";
+
+const DROPPED_HINT = " Messages that waited for a name to move were dropped. The log has the name.";
 
 /** Waits until the bus has accepted everything sent so far, across any number of reconnects. */
 export class FlushedWait extends Wait<void> {
@@ -37,17 +40,22 @@ export class FlushedWait extends Wait<void> {
 /**
  * Like `FlushedWait`, but the timeout starts when the held sends have left, because they have limits of their own. The bus then
  * also gets as much time for their backlog as that took to build up.
+ *
+ * @param held resolves with false if a send was dropped. The timeout then applies as usual, so that the caller learns of the loss
  */
 export async function flushAfterHeld(
   shell: Shell,
   options: WaitOptions,
-  held: Promise<unknown>,
+  held: Promise<boolean>,
 ): Promise<void> {
   const { clock, waits } = shell.parts.core;
   const beganAtMs = monotonicNow(clock);
-  const wait = new Wait<void>(waits, { ...options, timeoutMs: FOREVER_MS });
-  void held.then(() => wait.resolve());
-  await wait.promise;
-  const timeoutMs = capTimeout(options.timeoutMs + Math.round(monotonicNow(clock) - beganAtMs));
+  const wait = new Wait<boolean>(waits, { ...options, timeoutMs: FOREVER_MS });
+  void held.then((isSent) => wait.resolve(isSent));
+  const isSent = await wait.promise;
+  const waitedMs = Math.round(monotonicNow(clock) - beganAtMs);
+  if (!isSent && waitedMs > options.timeoutMs)
+    throw new TimeoutError(formatOperation(options), waitedMs, [], DROPPED_HINT);
+  const timeoutMs = capTimeout(options.timeoutMs + waitedMs);
   await new FlushedWait(shell, { ...options, timeoutMs }, undefined).promise;
 }

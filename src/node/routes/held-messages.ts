@@ -107,6 +107,7 @@ export class HeldCall extends Wait<unknown> implements Linked<Held> {
 export class HeldMessages {
   /** How many messages have been added. */
   arrivals = 0;
+  #droppedSends = 0;
   /** Messages that came back from the current route. They are older than all unsent ones. */
   #returned = new LinkedList<Held>();
   #unsent = new LinkedList<Held>();
@@ -133,13 +134,19 @@ export class HeldMessages {
     [this.#returned, this.#unsent] = [this.#unsent, this.#returned];
   }
 
-  /** Resolves when the sends that are here now have left. Undefined if there are none. */
-  untilSent(onlyReturned = false): Promise<void> | undefined {
+  drop(held: HeldSend): void {
+    this.#droppedSends += 1;
+    held.remove();
+  }
+
+  /** Resolves when the sends that are here now have left, with false if any was dropped. Undefined if there are none. */
+  untilSent(onlyReturned = false): Promise<boolean> | undefined {
+    const dropped = this.#droppedSends;
     for (const list of [this.#unsent, this.#returned])
       for (let held = list.newest; held !== undefined; held = held.older) {
         if (held instanceof HeldCall || (onlyReturned && !held.isReturned)) continue;
         held.done ??= deferred();
-        return held.done.promise;
+        return held.done.promise.then(() => this.#droppedSends === dropped);
       }
     return undefined;
   }

@@ -369,7 +369,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
         if (held instanceof HeldCall) held.reject(error);
         else if (isOutboxFull(core, error)) return { kind: "outboxFull", sent };
         else {
-          held.remove();
+          this.held.drop(held);
           core.discard("limit", 1, { details: { error } });
         }
       }
@@ -481,7 +481,7 @@ export class NameSender implements HeldCallOwner, Linked<NameSender> {
   #discard(held: HeldSend, reason: DiscardReason): void {
     const { discard } = this.#context.core;
     const { isStrict, name } = this.name;
-    held.remove();
+    this.held.drop(held);
     if (this.#machine.history.hasAwaitedJob)
       discard(reason, 1, { details: { singleton: name }, message: DROPPED_WARNING });
     else {

@@ -113,6 +113,26 @@ test("N3: flushed() outlasts a slow move, unless it has a timeout", async () => 
   });
 });
 
+test.each([
+  ["all held sends expire", 90_000],
+  ["only the older send expires", 70_000],
+])("flushed() rejects if %s", async (_, stopMs) => {
+  await run(async (sim, [a, b, c]) => {
+    const job = a.singleton("job", () => ({ handle() {}, stop: () => sim.sleep(stopMs) }));
+    await job.ready();
+    await b.singleton("job", () => ({ handle() {} })).ready();
+    const left = job.leave();
+    await sim.sleep(200);
+    c.send({ name: "job" }, 1);
+    await sim.sleep(20_000);
+    c.send({ name: "job" }, 2);
+    await expect(c.flushed()).rejects.toMatchObject({ code: "TIMEOUT" });
+    await left;
+    c.send({ name: "job" }, 3);
+    await c.flushed();
+  });
+});
+
 test("D1: sends outlast an outage of the lease servers, but do not use up a drain", async () => {
   const handled: unknown[] = [];
   const workload = async (sim: Simulation, [a, b, c]: Nodes) => {

@@ -104,3 +104,23 @@ test("one object's backlog leaves memory for calls to other objects of its type"
     },
     { inboundBytes: 4_000_000 },
   ));
+
+test.each([15_000, 30_000])("a send behind an endless method leaves time for onStop in %i ms", (deadlineMs) =>
+  onTwoNodes(async (sim, a) => {
+    let stopped = 0;
+    const Importer = defineObject("counter", {
+      state: () => 0,
+      calls: {
+        run: (self) => new Promise((done) => self.signal.addEventListener("abort", () => done(0))),
+        add() {},
+      },
+      onStop: () => sim.sleep(3_000).then(() => void stopped++),
+    });
+    a.host(Importer, { store: sim.objects });
+    a.send(TO, { call: "run" });
+    a.send(TO, { call: "add" });
+    await sim.sleep(500);
+    await a.drain({ deadlineMs });
+    expect(stopped).toBeGreaterThan(0);
+  }),
+);

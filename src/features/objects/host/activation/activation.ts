@@ -186,6 +186,10 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     return this.#running?.turn;
   }
 
+  get turnBeganAtMs(): number | undefined {
+    return this.#running?.beganAtMs;
+  }
+
   get isRunningHook(): boolean {
     return this.#running !== undefined;
   }
@@ -385,6 +389,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.#running = {
       self,
       turn,
+      beganAtMs: this.usedAtMs,
       hasSaved: false,
       // `onStop` is abandoned after `FINISH_MS`, so the slow-callback warning must come before that.
       slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,

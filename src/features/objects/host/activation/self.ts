@@ -15,6 +15,8 @@ import { NotSavedError } from "./saver.ts";
 export interface RunningTurn extends CallbackSite {
   readonly self: ObjectSelf;
   readonly turn: Turn;
+  /** On the monotonic clock. */
+  readonly beganAtMs: number;
   /** True if the call has saved changes with `self.save()`. */
   hasSaved: boolean;
 }

@@ -8,7 +8,7 @@ import {
   type OnStopStage,
   typeOfGroup,
 } from "../../host-meta.ts";
-import { FINISH_MS } from "../activation/activation.ts";
+import { Activation, FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { ReceivedSends } from "../received-sends.ts";
 import type { HostMembership } from "./membership.ts";
@@ -59,6 +59,7 @@ export class Departure {
   readonly #host: DepartureHost;
   readonly #membership: HostMembership;
   readonly #pid: Pid;
+  readonly #createdAtMs: number;
   /** The start of all time limits. A backlog of one-way messages moves it forward, and so do singletons that the drain keeps. */
   #beganAtMs: number;
   /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
@@ -75,7 +76,8 @@ export class Departure {
     this.#host = host;
     this.#membership = membership;
     this.#pid = pid;
-    this.#beganAtMs = monotonicNow(host.cluster.clock);
+    this.#createdAtMs = monotonicNow(host.cluster.clock);
+    this.#beganAtMs = this.#createdAtMs;
   }
 
   /** True once a last host stops its objects. It then serves only calls from other objects, and those of `servesPlainCall`. */
@@ -203,7 +205,7 @@ export class Departure {
       cluster.isFinishingWork() ||
       this.#isAnyPeer("working") ||
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
-    const closedAtMs = this.#beganAtMs;
+    const closedAtMs = this.#createdAtMs;
     let rounds = 0;
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
@@ -274,12 +276,21 @@ export class Departure {
     for (const [index, shard] of owned.entries()) {
       if (this.#finalStop === undefined) break;
       table.refuseQueued(shard);
-      for (const slot of table.slotsOf(shard))
-        if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", finishMs));
+      for (const slot of table.slotsOf(shard)) {
+        const leftMs = hasOnStop && slot instanceof Activation ? this.#timeLeftMs(slot) : finishMs;
+        if (hasOnStop || !slot.isQuiet) stopped.push(table.stop(slot, "drained", Math.min(finishMs, leftMs)));
+      }
       if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
     }
     await Promise.all(stopped);
     await this.finishSends();
+  }
+
+  /** A call that ran during the wait for a backlog does not get `FINISH_MS` again, because its object's `onStop` needs that time. */
+  #timeLeftMs({ turnBeganAtMs }: Activation): number {
+    if (turnBeganAtMs === undefined) return FINISH_MS;
+    const usedMs = monotonicNow(this.#host.cluster.clock) - Math.max(turnBeganAtMs, this.#createdAtMs);
+    return Math.max(STOP_PAUSE_MS, FINISH_MS - usedMs);
   }
 }
 

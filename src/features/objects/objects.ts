@@ -73,7 +73,7 @@ const RESERVE = 1 / 8;
 /** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
 export class Objects {
   readonly sends: OpenSends;
-  readonly #order = new CallOrder();
+  readonly #order: CallOrder;
   readonly #cluster: Cluster;
   readonly #hosts = new Map<string, TypeHost>();
   readonly #routes = new Map<string, CallRouter>();
@@ -85,6 +85,7 @@ export class Objects {
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.sends = new OpenSends(cluster);
+    this.#order = new CallOrder(cluster.clock);
     this.#spans =
       cluster.tracer && new CallSpans(cluster.tracer, (type) => this.#hosts.get(type)?.definition);
     this.#unhosted = new UnhostedTypes(cluster);
@@ -100,6 +101,12 @@ export class Objects {
   close(fail: () => unknown): void {
     this.#watches.close();
     for (const routes of this.#routes.values()) routes.close(fail);
+  }
+
+  /** Leaves this node's one-way messages with their hosts, because it stops. */
+  finishSends(timeoutMs: number): Promise<void> {
+    this.#order.releaseAll();
+    return this.sends.close(timeoutMs);
   }
 
   /** @throws InvalidArgumentError, NoLeasesError */
@@ -175,8 +182,9 @@ export class Objects {
       let waits: ReturnType<Caller["begin"]> | undefined;
       if (caller !== undefined) {
         place = this.#order.reserve({ type: name, key });
+        const { lane } = place;
         try {
-          await caller.ready();
+          await caller.ready(() => this.#order.release(lane));
           waits = caller.begin({ type: name, key });
         } catch (error) {
           this.#order.fill(place);
@@ -257,7 +265,7 @@ export class Objects {
       settings,
       question,
       span,
-      place && ((submit) => this.#order.fill(place, () => submit(this.#routerFor(type)))),
+      place && ((submit) => this.#order.fill(place, () => submit(this.#routerFor(type)), settings.timeoutMs)),
     );
     // A call that was refused at once has not used its place.
     if (place !== undefined) this.#order.fill(place);

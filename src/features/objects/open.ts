@@ -96,7 +96,7 @@ export function openObjects(
     exposeGauges: (read) => exposeGauges(core, read),
   };
   const objects: Objects = new Objects(cluster);
-  core.calls.finishSends = (timeoutMs) => objects.sends.close(timeoutMs);
+  core.calls.finishSends = (timeoutMs) => objects.finishSends(timeoutMs);
   exposeGauges(core, (gauges) =>
     gauges.releases({ objectMailboxBytes: sumOf(metrics.mailboxBytes().values(), (bytes) => bytes) }),
   );

@@ -49,8 +49,8 @@ export interface Turn {
 
 /** Hooks of an object that is calling another object. */
 export interface Caller {
-  /** Resolves when the call may be sent. */
-  ready(): Promise<void>;
+  /** Resolves when the call may be sent. @param onSaveFailed called if it waits for a save that has to be retried */
+  ready(onSaveFailed?: () => void): Promise<void>;
   /** Registers the outgoing call, and returns its call chain. @throws ObjectMovedError if it could never be answered */
   begin(callee: Pick<ObjectId, "key" | "type">): OutgoingCall;
 }

@@ -29,10 +29,10 @@ export function callerFor(
   const { id, saver, state } = object;
   return {
     // Save before calling out, so that no other object sees state that could be rolled back.
-    ready: () => {
+    ready: (onSaveFailed) => {
       if (state.validationError !== undefined) return Promise.reject(state.validationError);
       if (turn !== undefined && state.isInUse) state.ensureSaved();
-      return saver.allSaved();
+      return saver.allSaved(onSaveFailed);
     },
     begin: (callee) => {
       // An `onStop` often waits for the work of a timer, which may have begun before the eviction.

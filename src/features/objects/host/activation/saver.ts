@@ -50,6 +50,9 @@ export class Saver {
   readonly #tracker: SaveTracker;
   #isEnded = false;
   #isSaving = false;
+  #isRetrying = false;
+  /** The `onRetry` callbacks of pending `allSaved` calls. */
+  #retryListeners: Set<() => void> | undefined;
   /** The first attempt of a save while it is queued. It includes all changes made until it is sent. */
   #queued: StoreJob<SaveResult> | undefined;
   /** When the last caller gives up, on the monotonic clock. */
@@ -124,10 +127,24 @@ export class Saver {
     this.#tracker.whenSaved(saved, failed);
   }
 
-  /** Resolves once all changes so far are in the store. @throws NotSavedError */
-  allSaved(): Promise<void> {
+  /**
+   * Resolves once all changes so far are in the store.
+   *
+   * @param onRetry called if an attempt to save them fails or times out, or already has
+   * @throws NotSavedError
+   */
+  allSaved(onRetry?: () => void): Promise<void> {
+    if (this.#isRetrying) onRetry?.();
+    else if (onRetry !== undefined && !this.isSaved) {
+      this.#retryListeners ??= new Set();
+      this.#retryListeners.add(onRetry);
+    }
     return new Promise((resolve, reject) => {
-      this.#tracker.whenSaved(resolve, (outcome) => reject(new NotSavedError(outcome)));
+      const saved = (): void => {
+        if (onRetry !== undefined) this.#retryListeners?.delete(onRetry);
+        resolve();
+      };
+      this.#tracker.whenSaved(saved, (outcome) => reject(new NotSavedError(outcome)));
     });
   }
 
@@ -176,6 +193,7 @@ export class Saver {
       const first = await client.saves.submit(this.#queued);
       if (first === undefined || save === undefined) break;
       const result = "answer" in first ? first.answer : await this.#retry(client, save, span, first);
+      this.#isRetrying = false;
       if (spans !== undefined) endSaves(spans, result === "saved");
       if (result === "saved") observer.metrics.saveLatency.record(monotonicNow(clock) - sinceMs);
       if (result === "saved") counts.saves += 1;
@@ -188,6 +206,7 @@ export class Saver {
       }
     }
     endSaves(observer.takeSaves(id), tracker.isSaved);
+    this.#retryListeners = undefined;
     this.#isSaving = false;
   }
 
@@ -210,6 +229,8 @@ export class Saver {
   ): Promise<SaveResult | undefined> {
     const { clock, counts } = this.#owner;
     const { record } = save;
+    this.#isRetrying = true;
+    for (const listener of this.#retryListeners ?? []) listener();
     const late = new LateReply<SaveResult>();
     let timeouts = 0;
     const job: StoreJob<SaveResult> = {

@@ -20,7 +20,7 @@ import type { Settings } from "./options.ts";
 import type { Services } from "./server-parts.ts";
 import type { RefusalCause } from "./stats.ts";
 import { ORIGIN_WARNINGS, type OriginVerdict } from "./transports/origin.ts";
-import { connectRequest, isCurrentClient, speaksVersion } from "./transports/request.ts";
+import { connectRequest, isCurrentClient, resendsPushes, speaksVersion } from "./transports/request.ts";
 import type { ConnectRequest, User } from "./types.ts";
 
 /** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
@@ -164,7 +164,7 @@ export class Clients implements ConnectionOwner {
     return this.#admitted(user, startedMs, {
       request: asked,
       isCurrentClient: isCurrentClient(query),
-      retriesInDrain: query.get("vsn") === "2.1.0",
+      resendsPushes: resendsPushes(query),
     });
   }
 

@@ -46,8 +46,8 @@ export type Login =
 export interface Handshake {
   readonly request: ConnectRequest;
   readonly isCurrentClient: boolean;
-  /** True for Rollcall's clients up to 0.5.0. If a drain refused their pushes, a page would use up its retries on this server. */
-  readonly retriesInDrain?: boolean;
+  /** If a drain refused the pushes of other clients, a page would give up, or use up its retries on this server. */
+  readonly resendsPushes?: boolean;
 }
 
 export interface ConnectionOwner {
@@ -111,7 +111,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   #request: ConnectRequest | undefined;
   /** For the reply to the hello. */
   readonly #login: string | undefined;
-  readonly #retriesInDrain: boolean;
+  readonly #resendsPushes: boolean;
   readonly #services: Services;
   readonly #transport: Transport;
   readonly #owner: ConnectionOwner;
@@ -137,7 +137,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.userId = user.id;
     this.isCurrentClient = handshake.isCurrentClient;
     this.#login = handshake.isCurrentClient ? loginDigests(user.id, handshake.request) : undefined;
-    this.#retriesInDrain = handshake.retriesInDrain === true;
+    this.#resendsPushes = handshake.resendsPushes === true;
     this.#services = services;
     this.#transport = transport;
     this.#owner = owner;
@@ -268,7 +268,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.#frames.close((header) => {
       // Clients repeat unanswered joins and object calls on the next server. An error reply would fail such a call.
       const isRoom = this.channels.get(header.topic)?.definition.kind === "channel";
-      if (isRoom && !this.#retriesInDrain && header.event !== "phx_join" && header.event !== "phx_leave")
+      if (isRoom && this.#resendsPushes && header.event !== "phx_join" && header.event !== "phx_leave")
         this.#reply(header, { status: "error", json: DRAINING });
     });
     this.closeIfDrained();

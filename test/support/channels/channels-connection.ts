@@ -57,7 +57,11 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
   const connect = (user: User = { id: "ann" }, isCurrentClient = false) => {
     const transport = new RecordingTransport();
-    const handshake = { request: { params: {}, headers: {}, address: "" }, isCurrentClient };
+    const handshake = {
+      request: { params: {}, headers: {}, address: "" },
+      isCurrentClient,
+      resendsPushes: isCurrentClient,
+    };
     const connection = clients.serve(transport, user, handshake);
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };

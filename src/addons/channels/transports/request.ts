@@ -24,6 +24,11 @@ export function isCurrentClient(query: URLSearchParams): boolean {
   return /^2\.0*[1-9]/.test(query.getAll("vsn").at(-1) ?? "");
 }
 
+/** True from version 2.2 on, with which Rollcall's client says that it takes a push that a drain refuses to the next server. */
+export function resendsPushes(query: URLSearchParams): boolean {
+  return Number(query.getAll("vsn").at(-1)?.split(".")[1]) >= 2;
+}
+
 /** Builds the argument of `connect`. Of two parameters with the same name, the last wins. */
 export function connectRequest(
   { headers, socket }: Pick<IncomingMessage, "headers" | "socket">,

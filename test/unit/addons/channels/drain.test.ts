@@ -60,6 +60,7 @@ test("a busy client's pushes and calls run once, in order, across a drain", { ta
 );
 
 test.each([
+  ["2.0.0", ["join", "running"]],
   ["2.1.0", ["join", "running"]],
   ["2.2.0", ["join", "new", "running"]],
 ])(
@@ -114,7 +115,7 @@ test("a draining connection refuses queued and new pushes with the outcome none"
     accepts: { edit: z.object({}) },
     on: { edit: () => new Promise(() => {}) },
   });
-  const { connection, send, transport } = served.connect({ id: "ann" });
+  const { connection, send, transport } = served.connect({ id: "ann" }, true);
   send("1", "1", "doc", "phx_join", {});
   await shells.run(200);
   for (const ref of ["running", "queued"]) send("1", ref, "doc", "edit", {});

@@ -90,6 +90,7 @@ const NOT_QUICK = [
   "unit/features/services/streams.",
   "unit/features/singleton/distant-singletons.",
   "unit/features/singleton/family/idle.",
+  "unit/features/singleton/family/large-states.",
   "unit/features/singleton/family/placement.",
   "unit/features/singleton/repeated.",
   "unit/features/singleton/singleton-callbacks.",

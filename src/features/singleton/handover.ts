@@ -1,8 +1,9 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Member } from "../../groups/types.ts";
-import type { Pid } from "../../kernel/ids.ts";
+import { TimeoutError } from "../../kernel/errors/errors.ts";
+import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
-import { monotonicNow, nextMicrotask, waitAtMost } from "../../kernel/time/clock.ts";
+import { MAX_TIMER_MS, monotonicNow, nextMicrotask, pause, waitAtMost } from "../../kernel/time/clock.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
@@ -23,10 +24,12 @@ const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
 const RECHECK_LIST_MS = 100;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */
 const FETCH_STATE_MS = 5_000;
-/** It waits this much longer for a state that has been announced, because the sender keeps no copy of it. */
+/** The sender keeps no copy of a state. So the wait for an announced one is extended by this much, until the sender stays suspect. */
 const LATE_STATE_MS = 25_000;
 /** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
 const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
+/** States may take this share of `limits.outboundBytes`. Further ones wait, because a reply that does not fit is lost. */
+const SENDING = { shareOfOutbox: 1 / 2, pollMs: 50 } as const;
 
 type StateReply = { readonly state: unknown } | undefined;
 
@@ -74,8 +77,12 @@ export class JobHandover {
 
   /** Answers the next holder's request for the state. */
   give(): unknown {
+    const { clock, counts, limits } = this.#core;
+    const roomBytes = limits.outboundBytes * SENDING.shareOfOutbox - counts.handoverBytes;
+    if (this.#offer !== undefined && counts.handoverBytes > 0 && this.#offer.state.bytes.length > roomBytes)
+      return pause(clock, SENDING.pollMs).then(() => this.give());
     const state = this.pop();
-    if (state !== undefined) this.#stateSent = this.#untilSent(state);
+    if (state !== undefined) this.#stateSent = this.#untilSent(state.bytes.length);
     return state && new Envelope({ state: state.get() });
   }
 
@@ -88,8 +95,26 @@ export class JobHandover {
     this.#group.updateStatus({ hands: true, stateBytes: state.bytes.length });
     // A candidate that this node has not seen yet could get the lease before it learns of the offer.
     if (this.#group.others().length === 0 && !(this.#group.strict && this.#group.expectsCandidate())) return;
-    const timeoutMs = this.#core.roundTrips.waitMs(ANNOUNCE[this.#group.strict ? "strict" : "plain"]);
-    await this.#core.drainDeadline.wait("handover", timeoutMs, this.#node.settled({ timeoutMs }));
+    const { drainDeadline, limits } = this.#core;
+    await drainDeadline.wait(
+      "handover",
+      drainDeadline.isSet ? MAX_TIMER_MS : limits.drainMs,
+      this.#announce(),
+    );
+  }
+
+  /** A lease's release does not queue behind other jobs' states, as the offer does. So it waits until a successor has the offer. */
+  async #announce(): Promise<void> {
+    const { machine, outbox, roundTrips } = this.#core;
+    const { strict } = this.#group;
+    const timeoutMs = roundTrips.waitMs(ANNOUNCE[strict ? "strict" : "plain"]);
+    try {
+      await this.#node.settled({ timeoutMs });
+    } catch (error) {
+      if (!strict || !this.hasState || !outbox.isFlowing || !(error instanceof TimeoutError)) return;
+      const nodes = this.#group.others().flatMap(({ node }) => (machine.isSuspect(node) ? [] : node));
+      if (nodes.length > 0 && nodes.every((node) => error.lagging.includes(node))) await this.#announce();
+    }
   }
 
   /** The state is stale once a later run has started without it. A holder that has only got the name may still ask for it. */
@@ -121,9 +146,13 @@ export class JobHandover {
   }
 
   /** Resolves when the bus has the reply with the state, which is queued in this turn. The next holder reports a failure. */
-  async #untilSent(state: Value): Promise<void> {
-    await new Promise<void>((resolve) => this.#core.clock.endOfTurn(resolve));
-    await this.#node.flushed(asInternal({ timeoutMs: fetchTimeoutMs(state.bytes.length) })).catch(() => {});
+  async #untilSent(bytes: number): Promise<void> {
+    const { clock, counts } = this.#core;
+    counts.handoverBytes += bytes;
+    const timeoutMs = fetchTimeoutMs(counts.handoverBytes);
+    await new Promise<void>((resolve) => clock.endOfTurn(resolve));
+    await this.#node.flushed(asInternal({ timeoutMs })).catch(() => {});
+    counts.handoverBytes -= bytes;
   }
 
   pop(): Value | undefined {
@@ -163,20 +192,36 @@ export class JobHandover {
   }
 
   async #take(giver: Pid, { hands, stateBytes }: CandidateStatus): Promise<StateReply> {
-    const { clock, message } = this.#core;
+    const { clock, machine, message } = this.#core;
     const expectedMs = fetchTimeoutMs(Math.min(Math.max(0, Number(stateBytes) || 0), message.bytes));
-    const ask = (timeoutMs: number) => this.#node.call<StateReply>(giver, "take", { timeoutMs });
-    if (!hands) return ask(expectedMs);
+    if (!hands) return this.#node.call<StateReply>(giver, "take", { timeoutMs: expectedMs });
     const reply = deferred<StateReply>();
-    ask(expectedMs + LATE_STATE_MS).then(reply.resolve, reply.reject);
-    // Replies keep their order, so the second one comes first only if the first request or its reply was lost.
-    const cancel = clock.after(expectedMs, () => {
-      ask(LATE_STATE_MS).then((given) => {
+    const ended = new AbortController();
+    const ask = () =>
+      this.#node.call<StateReply>(giver, "take", {
+        timeoutMs: Number.POSITIVE_INFINITY,
+        signal: ended.signal,
+      });
+    ask().then(reply.resolve, reply.reject);
+    // The reply may queue behind the states of any number of other jobs, which can also make their node suspect for a moment.
+    const askAgain = (wasSuspect: boolean): void => {
+      const isSuspect = machine.isSuspect(nodeOfPid(giver));
+      cancel = clock.after(LATE_STATE_MS, () => askAgain(isSuspect));
+      if (wasSuspect && isSuspect) {
+        reply.reject(new Error("The node with the state does not answer."));
+        return;
+      }
+      // Replies keep their order, so a later one comes first only if an earlier request or its reply was lost.
+      ask().then((given) => {
         if (given === undefined) reply.reject(new Error("The reply with the state was lost."));
         else reply.resolve(given);
       }, reply.reject);
+    };
+    let cancel = clock.after(expectedMs, () => askAgain(false));
+    return reply.promise.finally(() => {
+      cancel();
+      ended.abort();
     });
-    return reply.promise.finally(cancel);
   }
 }
 

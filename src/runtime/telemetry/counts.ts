@@ -101,6 +101,8 @@ export class Counts {
   /** How many singletons this node is a candidate for. `singletonsRunning` counts those that run here. */
   singletons = 0;
   singletonsRunning = 0;
+  /** The size of the singletons' states that are on their way to the bus. */
+  handoverBytes = 0;
   /** The calls of `withLock` that wait or run. */
   locks = 0;
   bugs = 0;

@@ -227,6 +227,10 @@ export class JobPlacement {
     if (owner !== undefined) track(key, job, owner, candidateOn(owner), nowMs);
     // A job that started while its state is on the way to a keeper would not find it.
     if (job.keeping !== undefined && this.#hosts.has(job.keeping)) return false;
+    // That may take longer than the order's timeout, or than its planner lasts.
+    const isFetching = ({ hands, host, keeps }: CandidateView) =>
+      keeps && !hands && this.#hosts.get(host)?.state !== "impaired";
+    if (candidates.some(isFetching)) return false;
     if (owner !== undefined && job.failure !== undefined) owner = this.#afterFailure(key, job, owner, nowMs);
     // Another planner may have filled the host.
     if (candidateOn(owner) === undefined && owner?.hasRoomFor(key) === false) owner = undefined;

@@ -3,8 +3,7 @@ import type { HostView } from "./cluster.ts";
 import { hasBit, SHARDS } from "./shards.ts";
 
 /**
- * What a leaving host is busy with. `working`: its node's handlers or singletons, or its one-way messages, are finishing.
- * `stopping`: its objects are.
+ * What a leaving host is busy with. `working`: its node's handlers or singletons are finishing. `stopping`: its objects are.
  * `waiting`: it has objects for another round of stops.
  */
 export type LeaveStage = (typeof LEAVE_STAGES)[number];
@@ -12,6 +11,9 @@ const LEAVE_STAGES = ["working", "stopping", "waiting", "idle"] as const;
 
 /** `slow`: the hooks have run for so long that they may be waiting for a call. */
 export type OnStopStage = "running" | "slow";
+
+/** `queued`: some of the one-way messages that a last host finishes have not begun. */
+export type SendsStage = "queued" | "running";
 
 /** The metadata that a host advertises with its group membership. Newer versions may add fields. */
 export interface HostMeta {
@@ -43,6 +45,8 @@ export interface HostMeta {
   readonly leaving?: LeaveStage;
   /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
   readonly onStop?: OnStopStage;
+  /** Set while a last host finishes one-way messages. Missing for nodes up to 0.5.0. */
+  readonly sends?: SendsStage;
   /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
@@ -98,6 +102,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     leaving,
     losses,
     onStop,
+    sends,
     shards,
     strict,
     takesProbeKey,
@@ -118,6 +123,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(isPid(lastLoss) && { lastLoss }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
     ...((onStop === "running" || onStop === "slow") && { onStop }),
+    ...((sends === "queued" || sends === "running") && { sends }),
     ...(takesProbeKey === true && { takesProbeKey }),
   };
 }

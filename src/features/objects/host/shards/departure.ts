@@ -135,6 +135,9 @@ export class Departure {
 
   /** Tells the other hosts what this one is waiting for. */
   publishStage(): void {
+    const { hasBacklog, hasMarked } = this.#host.sends;
+    const stage = hasBacklog ? "queued" : "running";
+    this.#membership.setSends(hasMarked ? stage : undefined);
     this.#membership.setLeaving(this.#stage, this.#onStopStage);
   }
 
@@ -149,8 +152,8 @@ export class Departure {
     const last = this.#finalStop;
     if (last?.isRunning === true) return "stopping";
     if (last !== undefined) return last.rounds < LAST_ROUNDS && hasObjectsToStop ? "waiting" : "idle";
-    if (cluster.isFinishingWork() || this.#host.sends.hasMarked) return "working";
-    return hasObjectsToStop || this.#sends.size > 0 ? "stopping" : "idle";
+    if (cluster.isFinishingWork()) return "working";
+    return hasObjectsToStop || this.#sends.size > 0 || this.#host.sends.hasMarked ? "stopping" : "idle";
   }
 
   get #onStopStage(): OnStopStage | undefined {
@@ -196,7 +199,7 @@ export class Departure {
     }
   }
 
-  /** As a last host, serves all calls while the handlers and singletons of draining nodes, and its one-way messages, finish. */
+  /** As a last host, serves all calls while the handlers and singletons of draining nodes, and their one-way messages, finish. */
   async #serveCallers(): Promise<void> {
     const { cluster, sends } = this.#host;
     const mayDrainToo = ({ isAble, isRemote, leaving }: Peer): boolean =>
@@ -206,22 +209,32 @@ export class Departure {
       this.#isAnyPeer("working") ||
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
     const closedAtMs = this.#createdAtMs;
+    let callersAtMs = monotonicNow(cluster.clock);
+    let hasStoppedIdle = false;
     let rounds = 0;
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
       const nowMs = monotonicNow(cluster.clock);
-      const { endsAtMs, isSet: isDraining } = cluster.drainDeadline;
+      const { endsAtMs, isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const forOnStopMs = Math.min(FOR_ON_STOP.ms, (endsAtMs - closedAtMs) * FOR_ON_STOP.share);
-      if (nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop()) {
+      const isTimeForOnStop = nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop();
+      if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
         sends.unmark();
         rounds = SEND_ROUNDS;
       }
+      const ofPeers = isTimeForOnStop ? [] : this.#peers.flatMap((peer) => peer.sends ?? []);
       // Without a drain, no deadline would end the wait behind a hung call, or for a sender that outpaces the objects.
       const mayDelayClose = rounds <= 1 && nowMs < Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
       if (cluster.hasSendBacklog() && (isDraining || mayDelayClose)) this.#beganAtMs = nowMs;
-      if (cluster.drainDeadline.keepsSingletons) this.#beganAtMs = nowMs;
-      if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || hasCallers()))
+      if (keepsSingletons || (isDraining && ofPeers.includes("queued"))) this.#beganAtMs = nowMs;
+      const isCalled = hasCallers();
+      if (isCalled && nowMs - closedAtMs < FINISH_MS) callersAtMs = nowMs;
+      if (isDraining && !hasStoppedIdle && nowMs - callersAtMs >= STOP_PAUSE_MS) {
+        hasStoppedIdle = true;
+        void this.#stopIdle();
+      }
+      if (this.#elapsedMs < FINISH_MS && (isCalled || sends.hasMarked || ofPeers.length > 0))
         mayGetMore ||= cluster.hasOpenSends();
       else if (rounds < SEND_ROUNDS && sends.mark()) rounds += 1;
       // A message may be on its way, or at a host that has yet to say that it is working.
@@ -231,6 +244,16 @@ export class Departure {
       await pause(cluster.clock, POLL_MS);
     }
     sends.unmark();
+  }
+
+  /** Runs the `onStop` of idle objects while the host waits only for one-way messages. Those may start some of them again. */
+  async #stopIdle(): Promise<void> {
+    const { cluster, hasOnStop, owned, table } = this.#host;
+    for (const [index, shard] of owned.entries()) {
+      if (!hasOnStop || this.isStoppingAll) return;
+      for (const slot of table.slotsOf(shard)) if (slot.isQuiet) void table.stop(slot, "drained", FINISH_MS);
+      if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
+    }
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */

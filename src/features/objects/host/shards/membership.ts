@@ -1,7 +1,14 @@
 import { backgroundOf, type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
 import type { Process } from "../../../../runtime/types.ts";
 import type { Cluster } from "../../cluster.ts";
-import { groupOf, type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage } from "../../host-meta.ts";
+import {
+  groupOf,
+  type HostMeta,
+  hostMetaOf,
+  type LeaveStage,
+  type OnStopStage,
+  type SendsStage,
+} from "../../host-meta.ts";
 import { bitsOf } from "../../shards.ts";
 import { LostHosts } from "../../states/lost-hosts.ts";
 import type { HostSettings } from "../host-settings.ts";
@@ -39,6 +46,7 @@ export class HostMembership {
   #hasServed = false;
   #leaving: LeaveStage | undefined;
   #onStop: OnStopStage | undefined;
+  #sends: SendsStage | undefined;
   #hasLeft = false;
   /** The shard of each batch of states that is in transit on this host. */
   readonly #inTransit: number[] = [];
@@ -124,6 +132,12 @@ export class HostMembership {
     this.#publish();
   }
 
+  setSends(stage: SendsStage | undefined): void {
+    if (stage === this.#sends) return;
+    this.#sends = stage;
+    this.#publish();
+  }
+
   /** Tells the other hosts not to take the shard, until the returned function is called. */
   announceTransit(shard: number): () => void {
     const isNew = !this.#inTransit.includes(shard);
@@ -192,6 +206,7 @@ export class HostMembership {
       ...(this.awaitsStore && this.storeProbe?.isConclusive === true && { isUnready: true }),
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),
       ...(this.#onStop !== undefined && { onStop: this.#onStop }),
+      ...(this.#sends !== undefined && { sends: this.#sends }),
       ...(this.storeProbe?.takesKey === true && { takesProbeKey: true }),
     };
   }

@@ -43,7 +43,7 @@ function setUp(peers: HostView[] = [], stopsMs: number[] = [], hasOnStop = true)
       return stopsMs.length > 0 && (hasOnStop || !world.isQuiet);
     },
   };
-  const membership = { isLastHost: true, setLeaving: vi.fn() };
+  const membership = { isLastHost: true, setLeaving: vi.fn(), setSends() {} };
   const departure = new Departure(host as never, membership as never, "self" as never);
   const exit = new AbortController();
   const leave = () => void departure.run(exit.signal).then(() => (world.endedAtMs = clock.now().monotonicMs));

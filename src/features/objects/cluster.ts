@@ -81,7 +81,7 @@ export interface Cluster {
   readonly storeLimits: StoreLimits;
   readonly answerBytes: number;
   readonly mailboxBytes: MemoryLimit;
-  readonly inboundBytes: MemoryLimit;
+  readonly inboundBytes: ByteBudget;
   readonly maxWatches: number;
   /** Memory budget for this node's outgoing calls. */
   readonly pending: ByteBudget;

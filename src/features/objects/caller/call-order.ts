@@ -2,6 +2,9 @@ import { type Cancel, type Clock, MAX_TIMER_MS } from "../../../kernel/time/cloc
 import { textOfKey } from "../shards.ts";
 import type { ObjectId } from "../store.ts";
 
+/** A call needs the rest of its timeout for its own method. */
+const WAIT_SHARE = 1 / 10;
+
 type Callee = Pick<ObjectId, "key" | "type">;
 
 /** A call's place among the calls to one object. */
@@ -24,7 +27,7 @@ interface Lane {
  * later calls wait behind that send. All of them count against `limits.pendingBytes` meanwhile.
  *
  * They may come from unrelated code, which the caller's store must not cut off from a healthy object. So they are released if the
- * save fails, if one of them has waited for half of its timeout, or if the node stops.
+ * save fails, if one of them has waited for `WAIT_SHARE` of its timeout, or if the node stops.
  */
 export class CallOrder {
   readonly #clock: Clock;
@@ -60,7 +63,7 @@ export class CallOrder {
       else this.#remove(next);
     }
     if (lane.places.has(place) && timeoutMs < MAX_TIMER_MS)
-      place.cancelTimer = this.#clock.after(Math.floor(timeoutMs / 2), () => this.release(lane));
+      place.cancelTimer = this.#clock.after(Math.floor(timeoutMs * WAIT_SHARE), () => this.release(lane));
   }
 
   /** Lets all messages to one object overtake the calls that wait for a save now. */

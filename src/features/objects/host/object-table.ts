@@ -15,7 +15,7 @@ import type { LoadedState } from "./activation/load-state.ts";
 import { Loader } from "./activation/loader.ts";
 import { OBJECT_BYTES } from "./activation/memory-account.ts";
 import { asViewed } from "./activation/record.ts";
-import { timeoutRefusal } from "./activation/turn-backlog.ts";
+import { refusalOfLateSends, timeoutRefusal } from "./activation/turn-backlog.ts";
 import { AlarmStarts } from "./alarms/alarm-starts.ts";
 import { IdleSweeper } from "./idle-sweeper.ts";
 import { IncomingCall } from "./incoming-call.ts";
@@ -77,6 +77,7 @@ export class ObjectTable {
       ...{ host, clock, memory, hasOnStop, probe: host.probe, stoppingSinceMs: undefined },
       ...{
         drainDeadline: host.cluster.drainDeadline,
+        refusalOfSends: () => this.#refusalOfSends(),
         loader: this.#loader,
         alarmStarts: this.#alarmStarts,
         failures: this.#failures,
@@ -344,6 +345,13 @@ export class ObjectTable {
       if (backoff === undefined) slot.completion = this.#start(id, text, slot);
       else slot.completion = slot.waitOut(backoff).then(() => this.#redeliver(slot));
     }
+  }
+
+  #refusalOfSends(): HostReply | undefined {
+    const { cluster, maxObjects } = this.#host;
+    if (this.#size - this.#active > Math.ceil((maxObjects - this.#active) / 2))
+      return [FULL, "maxObjects", maxObjects];
+    return refusalOfLateSends(cluster);
   }
 
   #refuseStart(request: PendingRequest, refusal: HostReply): void {

@@ -5,8 +5,10 @@ import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 
-/** What `limits.inboundBytes` counts for a queued message besides its arguments, roughly. */
-const MESSAGE_BYTES = 1_500;
+/** Sends do not expire, so those that wait for long must leave memory for other objects. Returns a refusal if they would not. */
+export function refusalOfLateSends({ inboundBytes }: Cluster): HostReply | undefined {
+  return inboundBytes.hasRoom(0, 1 / 2) ? undefined : [FULL, "inboundBytes", inboundBytes.bytes];
+}
 
 /** Returns the refusal for a call that cannot finish before its timeout. */
 export function timeoutRefusal({ caller }: Pick<Turn, "caller">): HostReply {
@@ -54,8 +56,6 @@ export class TurnBacklog {
   #bytes = 0;
   #counted = 0;
   #isUsed = true;
-  /** When the queue was last empty. */
-  #sinceMs = 0;
 
   constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
     this.#cluster = cluster;
@@ -76,10 +76,7 @@ export class TurnBacklog {
       refusal = this.#limitReached(turn, saving);
     }
     if (refusal !== undefined) return refusal;
-    if (turns.length === 0) {
-      this.#sinceMs = this.#now();
-      this.#shedder.filled(this.#sinceMs);
-    }
+    if (turns.length === 0) this.#shedder.filled(this.#now());
     if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
     this.#count(turn, 1);
@@ -100,22 +97,19 @@ export class TurnBacklog {
   }
 
   #limitReached({ bytes = 0, renewalMs }: Turn, saving: number): HostReply | undefined {
-    const { inboundBytes, mailbox, mailboxBytes } = this.#cluster;
+    const { mailbox, mailboxBytes } = this.#cluster;
     const turns = this.#turns;
     if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
     if (this.#counted !== turns.length) {
       this.#counted = turns.length;
       this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
     }
-    // Sends do not expire, so a lasting backlog would take the memory that all objects of the type share.
-    if (
-      renewalMs !== undefined &&
-      !inboundBytes.allows(this.#bytes + MESSAGE_BYTES * turns.length, 1 / 2) &&
-      this.#now() - this.#sinceMs > renewalMs
-    )
-      return [FULL, "inboundBytes", inboundBytes.bytes];
     const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
-    return isFull ? [FULL, "mailboxBytes", mailboxBytes.bytes] : undefined;
+    if (isFull) return [FULL, "mailboxBytes", mailboxBytes.bytes];
+    if (renewalMs === undefined) return undefined;
+    const oldest = turns.find(({ caller }) => caller !== undefined)?.caller;
+    const waitedMs = oldest === undefined ? 0 : oldest.timeoutMs - (oldest.expiresAtMs - this.#now());
+    return waitedMs > renewalMs ? refusalOfLateSends(this.#cluster) : undefined;
   }
 
   #count({ bytes = 0 }: Turn, sign: 1 | -1): void {

@@ -84,6 +84,8 @@ export interface StartContext {
   readonly loader: Loader | undefined;
   /** Since when some object of the type has always been stopping. */
   stoppingSinceMs: number | undefined;
+  /** Returns a refusal if sends that wait for failing starts would leave too little room for healthy objects. */
+  refusalOfSends?(): HostReply | undefined;
 }
 
 /** An object that is starting, with the requests that are waiting for it. */
@@ -280,10 +282,13 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
     // No code of the object has failed, so the sender must count a discard and not a handler error.
     const discardsSends = failsInDrain && this.backoff === undefined && !isDamage(cause);
+    const full = (hook ?? this.failure) === undefined ? undefined : this.#context.refusalOfSends?.();
     for (const request of this.turns.splice(0)) {
-      if (mayYetStart && request.renewalMs !== undefined) request.answerByMs = nowMs + request.renewalMs;
+      if (mayYetStart && full === undefined && request.renewalMs !== undefined)
+        request.answerByMs = nowMs + request.renewalMs;
       if (request.answerByMs === undefined || request.answerByMs > nowMs) this.#enqueue(request);
       else if (this.noRoom !== undefined) request.refuse(this.noRoom);
+      else if (mayYetStart && full !== undefined && request.isSend === true) request.refuse(full);
       else
         request.refuse(
           discardsSends && request.isSend === true ? [MOVED, "none", true] : [NOT_STARTED, cause],

@@ -77,7 +77,7 @@ export class ObjectTable {
       ...{ host, clock, memory, hasOnStop, probe: host.probe, stoppingSinceMs: undefined },
       ...{
         drainDeadline: host.cluster.drainDeadline,
-        refusalOfSends: () => this.#refusalOfSends(),
+        refusalOfSends: (freesSlot) => this.#refusalOfSends(freesSlot),
         loader: this.#loader,
         alarmStarts: this.#alarmStarts,
         failures: this.#failures,
@@ -347,9 +347,9 @@ export class ObjectTable {
     }
   }
 
-  #refusalOfSends(): HostReply | undefined {
+  #refusalOfSends(freesSlot: boolean): HostReply | undefined {
     const { cluster, maxObjects } = this.#host;
-    if (this.#size - this.#active > Math.ceil((maxObjects - this.#active) / 2))
+    if (freesSlot && this.#size - this.#active > Math.ceil((maxObjects - this.#active) / 2))
       return [FULL, "maxObjects", maxObjects];
     return refusalOfLateSends(cluster);
   }

@@ -14,10 +14,10 @@ async function run(workload: (sim: Simulation, nodes: Nodes) => Promise<void>, l
 
 const sleep = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));
 
-async function queueMail(node: ClusterNode, count: number, deliver: () => unknown) {
+async function queueMail(node: ClusterNode, count: number, deliver: () => unknown, sender = node) {
   node.host(defineObject("mail", { state: () => 0, calls: { deliver } }));
   await sleep(1_000);
-  for (let sent = 0; sent < count; sent += 1) node.send({ object: "mail", key: "a" }, { call: "deliver" });
+  for (let sent = 0; sent < count; sent += 1) sender.send({ object: "mail", key: "a" }, { call: "deliver" });
   await sleep(100);
 }
 
@@ -39,16 +39,33 @@ test.each([
   }),
 );
 
-test("an idle object's onStop does not wait for a backlog, which can start it again", () =>
+test.each([
+  ["its own", 40],
+  ["another", 40],
+  ["its own", 200],
+  ["another", 200],
+])("onStop can call an object on %s draining node that has %i sends queued", (where, count) =>
+  run(async (_, [a, b, c]) => {
+    let reports = 0;
+    const node = where === "another" ? b : a;
+    const report = () => node.call({ object: "mail", key: "a" }, { call: "deliver" }).then(() => reports++);
+    const Document = defineDocument(report);
+    node.host(Document);
+    await node.object(Document, "a").edit();
+    await queueMail(a, count, () => sleep(200), c);
+    await Promise.all([a.drain(), b.drain()]);
+    expect(reports).toBe(1);
+  }),
+);
+
+test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {
-    const events: unknown[] = [];
-    const Document = defineDocument(async () => events.push("stop"));
-    a.host(Document);
-    const edit = async () => events.push(await a.object(Document, "a").edit());
-    await edit();
-    await queueMail(a, 2, () => sleep(4_000).then(edit));
-    await a.drain();
-    expect(events).toEqual([1, "stop", 2, 3, "stop"]);
+    let handled = 0;
+    const definition = { state: () => 0, onStart: () => sleep(7_000), calls: { add: () => handled++ } };
+    a.host(defineObject("item", definition), { maxObjects: 10 });
+    for (let key = 0; key < 8; key += 1) a.send({ object: "item", key: `${key}` }, { call: "add" });
+    await sleep(10_000);
+    expect(handled).toBe(8);
   }));
 
 test("a last host serves the backlog of another draining node to its end", () =>

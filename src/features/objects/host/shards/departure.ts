@@ -209,32 +209,27 @@ export class Departure {
       this.#isAnyPeer("working") ||
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
     const closedAtMs = this.#createdAtMs;
-    let callersAtMs = monotonicNow(cluster.clock);
-    let hasStoppedIdle = false;
     let rounds = 0;
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
       const nowMs = monotonicNow(cluster.clock);
       const { endsAtMs, isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const forOnStopMs = Math.min(FOR_ON_STOP.ms, (endsAtMs - closedAtMs) * FOR_ON_STOP.share);
-      const isTimeForOnStop = nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop();
+      const peers = this.#peers;
+      const isTimeForOnStop =
+        (nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop()) ||
+        (isDraining && peers.some(mayWaitBehindBacklog));
       if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
         sends.unmark();
         rounds = SEND_ROUNDS;
       }
-      const ofPeers = isTimeForOnStop ? [] : this.#peers.flatMap((peer) => peer.sends ?? []);
+      const ofPeers = isTimeForOnStop ? [] : peers.flatMap((peer) => peer.sends ?? []);
       // Without a drain, no deadline would end the wait behind a hung call, or for a sender that outpaces the objects.
       const mayDelayClose = rounds <= 1 && nowMs < Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
       if (cluster.hasSendBacklog() && (isDraining || mayDelayClose)) this.#beganAtMs = nowMs;
       if (keepsSingletons || (isDraining && ofPeers.includes("queued"))) this.#beganAtMs = nowMs;
-      const isCalled = hasCallers();
-      if (isCalled && nowMs - closedAtMs < FINISH_MS) callersAtMs = nowMs;
-      if (isDraining && !hasStoppedIdle && nowMs - callersAtMs >= STOP_PAUSE_MS) {
-        hasStoppedIdle = true;
-        void this.#stopIdle();
-      }
-      if (this.#elapsedMs < FINISH_MS && (isCalled || sends.hasMarked || ofPeers.length > 0))
+      if (this.#elapsedMs < FINISH_MS && (sends.hasMarked || ofPeers.length > 0 || hasCallers()))
         mayGetMore ||= cluster.hasOpenSends();
       else if (rounds < SEND_ROUNDS && sends.mark()) rounds += 1;
       // A message may be on its way, or at a host that has yet to say that it is working.
@@ -244,16 +239,6 @@ export class Departure {
       await pause(cluster.clock, POLL_MS);
     }
     sends.unmark();
-  }
-
-  /** Runs the `onStop` of idle objects while the host waits only for one-way messages. Those may start some of them again. */
-  async #stopIdle(): Promise<void> {
-    const { cluster, hasOnStop, owned, table } = this.#host;
-    for (const [index, shard] of owned.entries()) {
-      if (!hasOnStop || this.isStoppingAll) return;
-      for (const slot of table.slotsOf(shard)) if (slot.isQuiet) void table.stop(slot, "drained", FINISH_MS);
-      if (index % SHARDS_PER_TURN === 0) await new Promise<void>((done) => cluster.clock.endOfTurn(done));
-    }
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */
@@ -315,6 +300,11 @@ export class Departure {
     const usedMs = monotonicNow(this.#host.cluster.clock) - Math.max(turnBeganAtMs, this.#createdAtMs);
     return Math.max(STOP_PAUSE_MS, FINISH_MS - usedMs);
   }
+}
+
+/** True for another node's last host that no longer waits for backlogs, and whose `onStop` hooks may be calling an object with one. */
+function mayWaitBehindBacklog({ isAble, isRemote, onStop }: Peer): boolean {
+  return isRemote && isAble && onStop === "slow";
 }
 
 /** Hosts of earlier versions publish no stage. They are stopping objects while they own shards but take no more. */

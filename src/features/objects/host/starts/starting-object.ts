@@ -85,7 +85,7 @@ export interface StartContext {
   /** Since when some object of the type has always been stopping. */
   stoppingSinceMs: number | undefined;
   /** Returns a refusal if sends that wait for failing starts would leave too little room for healthy objects. */
-  refusalOfSends?(): HostReply | undefined;
+  refusalOfSends?(freesSlot: boolean): HostReply | undefined;
 }
 
 /** An object that is starting, with the requests that are waiting for it. */
@@ -282,7 +282,8 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
     // No code of the object has failed, so the sender must count a discard and not a handler error.
     const discardsSends = failsInDrain && this.backoff === undefined && !isDamage(cause);
-    const full = (hook ?? this.failure) === undefined ? undefined : this.#context.refusalOfSends?.();
+    const full =
+      (hook ?? this.failure) === undefined ? undefined : this.#context.refusalOfSends?.(hook === undefined);
     for (const request of this.turns.splice(0)) {
       if (mayYetStart && full === undefined && request.renewalMs !== undefined)
         request.answerByMs = nowMs + request.renewalMs;

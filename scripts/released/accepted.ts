@@ -100,7 +100,7 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "Cannot read properties of undefined (reading 'mark')":
       "It comes from the fake in host-departure.test.ts.",
     "cluster.hasOpenSends is not a function": "It comes from the fake in host-departure.test.ts.",
-    "Cannot read properties of undefined (reading 'hasMarked')":
+    "Cannot destructure property 'hasBacklog' of 'this[#host].sends' as it is undefined.":
       "It comes from the fake in host-departure.test.ts.",
     no: "It comes from the fake in host-departure.test.ts.",
   },

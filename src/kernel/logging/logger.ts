@@ -94,37 +94,51 @@ function causesOf(error: Error, depth: number): string {
   }
 }
 
+/** Turns one field of a pino log line into JSON, and applies the option `redact`. */
+type Stringifier = (value: unknown, ...rest: unknown[]) => string | undefined;
+
 /**
- * pino prints an error's message and stack only in a field that has a serializer. Returns a view of a pino logger that has the
- * missing serializers, or any other logger unchanged. Converting `details` instead would hide the errors from the user's hooks
- * and formatters, and `child()` would call the user's `onChild`.
+ * pino prints an error's message and stack only in a field that has a serializer. Returns a view of a pino logger that adds them to
+ * the other fields, or any other logger unchanged. It adds them last, because the user's hooks, formatters and `redact` paths must
+ * see the original error. `child()` would call the user's `onChild`.
  */
-function withErrorSerializers(logger: Logger, details: object): Logger {
+function withErrorDetails(logger: Logger, details: object): Logger {
   if (!(PINO_SERIALIZERS in logger)) return logger;
-  const added = Object.entries(details)
-    .filter(([key, value]) => isError(value) && key !== pinoErrorKey(logger))
-    .map(([key]) => [key, serializeError]);
-  if (added.length === 0) return logger;
-  const value = Object.assign(Object.fromEntries(added), logger[PINO_SERIALIZERS]);
-  return Object.create(logger, { [PINO_SERIALIZERS]: { value } });
+  const serializers = Object(logger[PINO_SERIALIZERS]);
+  const errors = Object.entries(details).filter(([key, value]) => isError(value) && !serializers[key]);
+  if (errors.length === 0) return logger;
+  const symbol = findSymbol(logger, "pino.stringifiers");
+  const plain = readSymbol(logger, "pino.stringify");
+  if (symbol === undefined || plain === undefined) return logger;
+  const value = { ...Reflect.get(logger, symbol) };
+  const fallback = readSymbol(value, "pino.wildcardFirst") ?? plain;
+  for (const [key] of errors) value[key] = stringifyError.bind(undefined, value[key] ?? fallback);
+  return Object.create(logger, { [symbol]: { value } });
 }
 
-/** The field to which pino applies its `err` serializer. The root logger, a child's prototype, has it under a private symbol. */
-function pinoErrorKey(logger: object | null): unknown {
-  if (logger === null) return undefined;
-  const symbol = Object.getOwnPropertySymbols(logger).find(
-    ({ description }) => description === "pino.errorKey",
-  );
-  return symbol === undefined ? pinoErrorKey(Object.getPrototypeOf(logger)) : Reflect.get(logger, symbol);
+/** Each copy of pino has its own symbols, so they cannot be imported. A child logger inherits them from its prototype. */
+function findSymbol(object: object | null, name: string): symbol | undefined {
+  if (object === null) return undefined;
+  const symbol = Object.getOwnPropertySymbols(object).find(({ description }) => description === name);
+  return symbol ?? findSymbol(Object.getPrototypeOf(object), name);
+}
+
+function readSymbol(object: object, name: string): unknown {
+  const symbol = findSymbol(object, name);
+  return symbol && Reflect.get(object, symbol);
 }
 
 /** Adds to what pino prints anyway. Its own serializer would reveal the messages of causes, and fields that `toJSON` hides. */
-function serializeError(error: unknown): unknown {
+function stringifyError(stringify: Stringifier, error: unknown, ...rest: unknown[]): string | undefined {
+  const json = stringify(error, ...rest);
   // The user's formatter may have converted it.
-  if (!isError(error)) return error;
-  const fields = "toJSON" in error && typeof error.toJSON === "function" ? error.toJSON() : error;
-  if (typeof fields !== "object") return fields;
-  return { type: error.name, message: error.message, stack: stackOf(error), ...fields };
+  if (!isError(error) || !json?.startsWith("{")) return json;
+  const printed = JSON.parse(json);
+  const fields = Object.entries({ type: error.name, message: error.message, stack: stackOf(error) });
+  const added = stringify(Object.fromEntries(fields.filter(([key]) => !(key in printed))), ...rest);
+  if (!added?.startsWith('{"')) return json;
+  // Join the texts, because parsing rounds a bigint.
+  return json === "{}" ? added : `${added.slice(0, -1)},${json.slice(1)}`;
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
@@ -135,7 +149,7 @@ export function safeLogger(logger: Logger): TracingLogger {
       // Drop the current async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
       // reported.
       void runCaught(
-        () => inTraceOnly(trace, () => withErrorSerializers(logger, details)[level](details, message)),
+        () => inTraceOnly(trace, () => withErrorDetails(logger, details)[level](details, message)),
         ignore,
       );
   return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };

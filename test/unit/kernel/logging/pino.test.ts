@@ -66,3 +66,28 @@ test.each([
   expect(lines).toMatchObject([{ error: { message: "failed" } }]);
   expect(JSON.stringify(lines)).not.toContain("hunter2");
 });
+
+test.each(["error.token", "*.token"])("pino redacts %s once, before toJSON renames it", (path) => {
+  class LoginError extends Error {
+    token = "hunter2";
+    toJSON() {
+      return { credentials: this.token };
+    }
+  }
+  const censor = (value: unknown) => `${String(value).length} characters`;
+  const logger = safeLogger(pino({ redact: { paths: [path], censor } }, stream));
+  logger.warn({ error: new LoginError("refused") }, "failed");
+  logger.warn({ error: Object.assign(new Error("refused"), { token: "hunter2" }) }, "failed");
+  expect(lines).toMatchObject([
+    { error: { message: "refused", credentials: "7 characters" } },
+    { error: { message: "refused", token: "7 characters" } },
+  ]);
+});
+
+test.each([
+  ["error.stack", { ...printed, stack: "[Redacted]" }],
+  ["error", "[Redacted]"],
+])("pino redacts %s, including the added fields", (path, expected) => {
+  safeLogger(pino({ redact: [path] }, stream)).warn({ error }, "failed");
+  expect(lines[0]?.["error"]).toEqual(expected);
+});

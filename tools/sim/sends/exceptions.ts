@@ -15,7 +15,7 @@ const LOOKUP_MS = 10;
 /** The last part of a drain, in which it cuts work short to meet its deadline. */
 const DRAIN_RESERVE_MS = 2_000;
 /** The same for a last host of objects, which keeps time for `onStop`. */
-const ON_STOP_RESERVE_MS = 12_000;
+const ON_STOP_RESERVE_MS = 20_000;
 /** Time until the nodes have found each other again, and the leases of dead nodes have expired. */
 const RECOVERY_MS = 25_000;
 /** The most that a queue counts for a message besides its text. */

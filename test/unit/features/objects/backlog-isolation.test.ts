@@ -58,6 +58,42 @@ test.each([
   }),
 );
 
+test.each([
+  [200, 9_000, 9_000],
+  [8_500, 5_000, 5_000],
+])(
+  "a backlog of %i ms methods leaves time for an onStop of %i ms and saves of %i ms",
+  (ms, hookMs, savesMs) =>
+    run(async (sim, [a, b]) => {
+      const keys = Array.from({ length: 100 }, (_, index) => `${index}`);
+      const Draft = defineObject("draft", {
+        state: () => "open",
+        calls: { work: () => sleep(ms) },
+        reads: { status: (state) => state },
+        async onStop(self) {
+          await sleep(hookMs);
+          self.state = "closed";
+        },
+      });
+      let lastSave = Promise.resolve();
+      const store: ObjectStore = {
+        claim: (...args) => sim.objects.claim(...args),
+        due: (...args) => sim.objects.due(...args),
+        save(...args) {
+          lastSave = lastSave.then(() => sleep(savesMs / keys.length));
+          return lastSave.then(() => sim.objects.save(...args));
+        },
+      };
+      a.host(Draft, { store });
+      for (const key of keys) await a.object(Draft, key).status();
+      for (let sent = 0; sent < 200; sent += 1) a.send({ object: "draft", key: "0" }, { call: "work" });
+      await a.drain();
+      b.host(Draft, { store: sim.objects });
+      const states = await Promise.all(keys.map((key) => b.object(Draft, key).status()));
+      expect(new Set(states)).toEqual(new Set(["closed"]));
+    }),
+);
+
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {
     let handled = 0;
@@ -77,7 +113,7 @@ test("a last host serves the backlog of another draining node to its end", () =>
       await sleep(2_000);
       edits = await a.object(Document, "a").edit();
     });
-    await Promise.all([a, b].map((node) => node.drain({ deadlineMs: 60_000 })));
+    await Promise.all([a, b].map((node) => node.drain({ deadlineMs: 70_000 })));
     expect(edits).toBe(20);
   }));
 

@@ -28,8 +28,8 @@ const LAST_ROUNDS = 8;
  * objects that do so for ever must not hold the drain until its deadline.
  */
 const SEND_ROUNDS = 3;
-/** A backlog leaves the end of a drain to `onStop` hooks: their own time and the drain's reserve, but at most this share. */
-const FOR_ON_STOP = { ms: FINISH_MS + 2_000, share: 0.9 } as const;
+/** A backlog leaves `FINISH_MS` each to `onStop` hooks and their saves, but at most this share of the drain. */
+const FOR_ON_STOP = { ms: 2 * FINISH_MS, share: 0.9 } as const;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
 const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */

@@ -21,6 +21,13 @@ const RECOVERY_MS = 25_000;
 /** The most that a queue counts for a message besides its text. */
 const OVERHEAD_BYTES = 512;
 
+interface Term {
+  readonly holder: NodeInstance;
+  readonly signal: AbortSignal;
+  readonly sinceMs: number;
+  readonly movesUntilMs: number;
+}
+
 /** Marks the messages to which an exception of D1 applies. It goes by what the program did, never by what the nodes report. */
 export class ExceptionTracker {
   readonly #plan: SendTestPlan;
@@ -30,10 +37,7 @@ export class ExceptionTracker {
   readonly #hosts = new Map<NodeInstance, number>();
   readonly #leavingHosts = new Set<NodeInstance>();
   /** The latest holder of each key. */
-  readonly #terms = new Map<
-    string,
-    { readonly signal: AbortSignal; readonly sinceMs: number; readonly movesUntilMs: number }
-  >();
+  readonly #terms = new Map<string, Term>();
   #hasMoved = false;
   #wasFull = false;
   #hasSkippedHandover = false;
@@ -70,9 +74,10 @@ export class ExceptionTracker {
     if (mayMove && takesMs > OBJECT_MOVE_MS) exceptions.add("slowMethod");
   }
 
-  onHolder(key: string, signal: AbortSignal): void {
+  onHolder(holder: NodeInstance, key: string, signal: AbortSignal): void {
     const { clock, nowMs } = this.#cluster;
     const term = {
+      holder,
       signal,
       sinceMs: nowMs,
       movesUntilMs: this.#terms.has(key) ? nowMs + this.#plan.startMs : 0,
@@ -119,6 +124,15 @@ export class ExceptionTracker {
     const isHost = this.#hosts.has(member) || this.#leavingHosts.has(member);
     const onLeft = this.onHostLeaves(member);
     this.#hasSkippedHandover ||= isHost && deadlineMs === 0;
+    // `stop()` frees the names of a family's jobs at once. Sends that are still on their way find an ended process.
+    if (deadlineMs === 0 && this.#plan.address === "familyJob")
+      this.#ledger.excuse(
+        "noReceiver",
+        ({ key, location, sender }) =>
+          this.#holderOf(key) === member &&
+          sender !== member &&
+          (location === undefined || location === sender.name),
+      );
     const beganAtMs = this.#cluster.nowMs;
     const isLastHost = isHost && isObject(this.#plan.address) && !this.#hasHost;
     const forOnStopMs = isLastHost ? Math.min(ON_STOP_RESERVE_MS, deadlineMs * 0.9) : 0;
@@ -142,6 +156,12 @@ export class ExceptionTracker {
       );
       if (isGoodbyeLate && !isFixed(address))
         this.#ledger.excuse("deadline", ({ sender }) => sender === member);
+      // A former holder drops the returns that are still in its outbox when their sender runs out of time (N1).
+      if (isOutOfTime && this.#hasMoved)
+        this.#ledger.excuse(
+          "deadline",
+          ({ key, location, sender }) => sender === member && location !== this.#holderOf(key)?.name,
+        );
       const withdraws = address === "service" || (isObject(address) && isOutOfTime);
       for (const { exceptions, hasBegun, sender } of this.#ledger.accepted)
         if ((hasBegun && isHost) || (withdraws && sender === member)) exceptions.add("deadline");
@@ -168,6 +188,11 @@ export class ExceptionTracker {
     if (address === "strictName") return term?.signal.aborted !== false;
     if (address !== "familyJob" || !this.#hasSkippedHandover) return false;
     return term === undefined || term.signal.aborted || this.#cluster.nowMs - term.sinceMs < NEWS_MS;
+  }
+
+  #holderOf(key: string): NodeInstance | undefined {
+    const term = this.#terms.get(key);
+    return term?.signal.aborted === false ? term.holder : undefined;
   }
 
   get #hasHost(): boolean {

@@ -99,7 +99,7 @@ export class SendSimulation extends DurableObjectSimulation {
       onHolder: (key, signal) => {
         this.recordEvent(member.name, `holds ${key}`);
         this.latestHolder = member;
-        this.exceptions.onHolder(key, signal);
+        this.exceptions.onHolder(member, key, signal);
       },
     };
     this.endpoints.set(member, openEndpoint(program));

@@ -81,14 +81,17 @@ function stackOf(error: Error): string {
   return `${error.stack ?? error.message}${causesOf(error, MAX_CAUSES)}`;
 }
 
+function framesOf({ message, stack }: Error): string {
+  return String(stack).replace(message, "").match(STACK_FRAME)?.join("") ?? "";
+}
+
 /** Leaves out messages, also a replaced one that is still in the stack. An error is often wrapped because its message repeats input. */
 function causesOf(error: Error, depth: number): string {
   try {
     const { cause } = error;
     if (depth === 0 || !isError(cause)) return "";
     const code = "code" in cause && /string|number/.test(typeof cause.code) ? ` ${cause.code}` : "";
-    const frames = String(cause.stack).replace(cause.message, "").match(STACK_FRAME) ?? [];
-    return `\nCaused by: ${cause.name}${code}${frames.join("")}${causesOf(cause, depth - 1)}`;
+    return `\nCaused by: ${cause.name}${code}${framesOf(cause)}${causesOf(cause, depth - 1)}`;
   } catch {
     return "";
   }
@@ -133,12 +136,22 @@ function stringifyError(stringify: Stringifier, error: unknown, ...rest: unknown
   const json = stringify(error, ...rest);
   // The user's formatter may have converted it.
   if (!isError(error) || !json?.startsWith("{")) return json;
-  const printed = JSON.parse(json);
-  const fields = Object.entries({ type: error.name, message: error.message, stack: stackOf(error) });
-  const added = stringify(Object.fromEntries(fields.filter(([key]) => !(key in printed))), ...rest);
-  if (!added?.startsWith('{"')) return json;
-  // Join the texts, because parsing rounds a bigint.
-  return json === "{}" ? added : `${added.slice(0, -1)},${json.slice(1)}`;
+  try {
+    const { message, name } = error;
+    const printed = JSON.parse(json);
+    const shown = printed.message || JSON.parse(stringify({ message }, ...rest) ?? "{}").message;
+    // The stack must not repeat a message that was redacted or replaced.
+    const isHidden = shown !== message || error.stack?.includes(message) === false;
+    const stack = isHidden ? `${name}${framesOf(error)}${causesOf(error, MAX_CAUSES)}` : stackOf(error);
+    const fields = Object.entries({ type: name, message, stack }).filter(([key]) => !(key in printed));
+    const added = stringify(Object.fromEntries(fields), ...rest);
+    if (!added?.startsWith('{"')) return json;
+    // Join the texts, because parsing rounds a bigint.
+    return json === "{}" ? added : `${added.slice(0, -1)},${json.slice(1)}`;
+  } catch {
+    // The user's censor function may not expect the added fields.
+    return json;
+  }
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */

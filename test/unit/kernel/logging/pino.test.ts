@@ -91,3 +91,22 @@ test.each([
   safeLogger(pino({ redact: [path] }, stream)).warn({ error }, "failed");
   expect(lines[0]?.["error"]).toEqual(expected);
 });
+
+test.each<[string, LoggerOptions, object]>([
+  ["redacted", { redact: ["error.message"] }, {}],
+  ["removed", { redact: { paths: ["*.message"], remove: true } }, {}],
+  ["replaced by toJSON", {}, { toJSON: () => ({ message: "Internal error" }) }],
+  ["overwritten", {}, { message: "Internal error" }],
+])("the added stack does not repeat a message that is %s", (_name, options, fields) => {
+  const thrown = new Error("hunter2");
+  expect(thrown.stack).toContain("hunter2");
+  safeLogger(pino(options, stream)).warn({ error: Object.assign(thrown, fields) }, "failed");
+  expect(lines).toMatchObject([{ error: { stack: expect.stringContaining("pino.test.ts") } }]);
+  expect(JSON.stringify(lines)).not.toContain("hunter2");
+});
+
+test("a censor that throws on the added fields does not cost the line", () => {
+  const censor = (value: unknown) => ({ code: (value as typeof error).code.toLowerCase() });
+  safeLogger(pino({ redact: { paths: ["error"], censor } }, stream)).warn({ error }, "failed");
+  expect(lines).toMatchObject([{ error: { code: "card" } }]);
+});

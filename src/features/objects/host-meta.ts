@@ -12,8 +12,9 @@ const LEAVE_STAGES = ["working", "stopping", "waiting", "idle"] as const;
 /** `slow`: the hooks have run for so long that they may be waiting for a call. */
 export type OnStopStage = "running" | "slow";
 
-/** `queued`: some of the one-way messages that a last host finishes have not begun. */
-export type SendsStage = "queued" | "running";
+/** `queued`: some of the one-way messages that a last host finishes have not begun. `ended`: their time is over. */
+export type SendsStage = (typeof SENDS_STAGES)[number];
+const SENDS_STAGES = ["queued", "running", "ended"] as const;
 
 /** The metadata that a host advertises with its group membership. Newer versions may add fields. */
 export interface HostMeta {
@@ -47,6 +48,8 @@ export interface HostMeta {
   readonly onStop?: OnStopStage;
   /** Set while a last host finishes one-way messages. Missing for nodes up to 0.5.0. */
   readonly sends?: SendsStage;
+  /** How long a last host has for its drain in all. Missing for nodes up to 0.5.0. */
+  readonly drainMs?: number;
   /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
@@ -62,6 +65,10 @@ export function hasInTransit({ meta }: HostView, shard: number): boolean {
 
 export function holdsSends({ meta }: HostView): boolean {
   return (meta as HostMeta).holdsSends === true;
+}
+
+export function hasEndedBacklog({ meta }: HostView): boolean {
+  return (meta as HostMeta).sends === "ended";
 }
 
 export const TOGETHER_DIFFERS =
@@ -93,6 +100,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
   const {
     awaitsStore,
     deployment,
+    drainMs,
     hasServed,
     hasTogether,
     isAble,
@@ -123,7 +131,8 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...(isPid(lastLoss) && { lastLoss }),
     ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
     ...((onStop === "running" || onStop === "slow") && { onStop }),
-    ...((sends === "queued" || sends === "running") && { sends }),
+    ...(sends !== undefined && SENDS_STAGES.includes(sends) && { sends }),
+    ...(typeof drainMs === "number" && drainMs >= 0 && { drainMs }),
     ...(takesProbeKey === true && { takesProbeKey }),
   };
 }

@@ -19,7 +19,7 @@ import { currentOnStopContext } from "../../../runtime/callbacks/on-stop-context
 import { setOutcome } from "../../../runtime/calls/outcome.ts";
 import { isUnsentAnswer } from "../../../runtime/calls/reply.ts";
 import type { Cluster, HostView } from "../cluster.ts";
-import { TOGETHER_DIFFERS } from "../host-meta.ts";
+import { hasEndedBacklog, TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
   CALL,
   type CallRequest,
@@ -67,6 +67,8 @@ const CALL_BYTES = 1_024;
 function memoryOf(request: HostRequest): number {
   return CALL_BYTES + (request[0] === CALL ? request[3].length : 0);
 }
+
+const BACKLOG_HINT = " Its last host needs the rest of the drain for onStop. Raise deadlineMs.";
 
 const EMPTY_REQUEST: HostRequest = [REPORT];
 
@@ -170,7 +172,14 @@ export class ObjectCall implements RoutedCall {
   sendOneWay(owner: HostView, queueId: number, request: unknown[]): Promise<unknown> | undefined {
     if (this.#send === undefined) return undefined;
     request.push(this.ageMs(), undefined, this.span, this.isForOnStop, undefined);
-    return this.#settings.sends?.transmit(this.#send, owner, queueId, request, this.remainingMs());
+    const { callMs, drainDeadline } = this.#cluster;
+    // That host still serves draining nodes for their `onStop` hooks, so the backlog would return ahead of the hooks' calls.
+    const expires = hasEndedBacklog(owner) && drainDeadline.isSet;
+    const timeoutMs = this.remainingMs() - (expires ? this.#settings.timeoutMs - callMs : 0);
+    if (timeoutMs >= 1) return this.#settings.sends?.transmit(this.#send, owner, queueId, request, timeoutMs);
+    const error = this.#timeout(BACKLOG_HINT);
+    this.fail(error, "none");
+    return Promise.reject(error);
   }
 
   isDone(): boolean {

@@ -94,6 +94,41 @@ test.each([
     }),
 );
 
+test.each(["its own", "the called"])(
+  "with a backlog on %s node, onStop can call a node that has a shorter deadline",
+  (where) =>
+    run(async (_, [a, b]) => {
+      let entries = 0;
+      const Ledger = defineObject("ledger", { state: () => 0, calls: { add: () => entries++ } });
+      const Document = defineDocument(() => sleep(2_000).then(() => a.object(Ledger, "a").add()));
+      a.host(Document);
+      b.host(Ledger);
+      await a.object(Document, "a").edit();
+      await queueMail(where === "its own" ? a : b, 200, () => sleep(200));
+      await Promise.all([a.drain({ deadlineMs: 30_000 }), b.drain({ deadlineMs: 10_000 })]);
+      expect(entries).toBe(1);
+    }),
+);
+
+test.each(["its own", "another draining"])(
+  "sends from %s node that ran out of time do not return ahead of a call from onStop",
+  (from) =>
+    run(async (_, [a, b]) => {
+      let reports = 0;
+      const sender = from === "its own" ? a : b;
+      const Document = defineDocument(async () => {
+        await sleep(1_200);
+        await sender.call({ object: "mail", key: "a" }, { call: "deliver" });
+        reports += 1;
+      });
+      sender.host(Document);
+      await sender.object(Document, "a").edit();
+      await queueMail(a, 200, () => sleep(200), sender);
+      await Promise.all([a.drain(), b.drain()]);
+      expect(reports).toBe(1);
+    }),
+);
+
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {
     let handled = 0;

@@ -71,6 +71,7 @@ export class Departure {
   #stopsSinceMs: number | undefined;
   #slowRounds = 0;
   #hasStoppedAll = false;
+  #hasEndedBacklog = false;
 
   constructor(host: DepartureHost, membership: HostMembership, pid: Pid) {
     this.#host = host;
@@ -136,8 +137,10 @@ export class Departure {
   /** Tells the other hosts what this one is waiting for. */
   publishStage(): void {
     const { hasBacklog, hasMarked } = this.#host.sends;
-    const stage = hasBacklog ? "queued" : "running";
-    this.#membership.setSends(hasMarked ? stage : undefined);
+    const { isLastHost } = this.#membership;
+    const drainMs = isLastHost && Number.isFinite(this.#drainMs) ? this.#drainMs : undefined;
+    if (hasMarked) this.#membership.setSends(hasBacklog ? "queued" : "running", drainMs);
+    else this.#membership.setSends(isLastHost && this.#hasEndedBacklog ? "ended" : undefined, drainMs);
     this.#membership.setLeaving(this.#stage, this.#onStopStage);
   }
 
@@ -184,6 +187,11 @@ export class Departure {
     return this.#peers.some(({ isRemote }) => isRemote);
   }
 
+  /** Infinite without a drain. */
+  get #drainMs(): number {
+    return this.#host.cluster.drainDeadline.endsAtMs - this.#createdAtMs;
+  }
+
   get #elapsedMs(): number {
     return monotonicNow(this.#host.cluster.clock) - this.#beganAtMs;
   }
@@ -210,21 +218,21 @@ export class Departure {
       (cluster.drainDeadline.isSet && this.#elapsedMs < TOGETHER_MS && this.#peers.some(mayDrainToo));
     const closedAtMs = this.#createdAtMs;
     let rounds = 0;
+    let isTimeForOnStop = false;
     let mayGetMore = cluster.hasOpenSends();
     while (this.#membership.isLastHost && !cluster.drainDeadline.hasPassed("calls")) {
       const nowMs = monotonicNow(cluster.clock);
-      const { endsAtMs, isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
-      const forOnStopMs = Math.min(FOR_ON_STOP.ms, (endsAtMs - closedAtMs) * FOR_ON_STOP.share);
+      const { isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const peers = this.#peers;
-      const isTimeForOnStop =
-        (nowMs >= endsAtMs - forOnStopMs && cluster.hasOnStop()) ||
-        (isDraining && peers.some(mayWaitBehindBacklog));
+      isTimeForOnStop = isDraining && this.#isTimeForOnStop(peers);
       if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
         sends.unmark();
         rounds = SEND_ROUNDS;
       }
-      const ofPeers = isTimeForOnStop ? [] : peers.flatMap((peer) => peer.sends ?? []);
+      const ofPeers = isTimeForOnStop
+        ? []
+        : peers.flatMap(({ sends = "ended" }) => (sends === "ended" ? [] : sends));
       // Without a drain, no deadline would end the wait behind a hung call, or for a sender that outpaces the objects.
       const mayDelayClose = rounds <= 1 && nowMs < Math.max(closedAtMs, sends.progressAtMs) + SERVE_MS;
       if (cluster.hasSendBacklog() && (isDraining || mayDelayClose)) this.#beganAtMs = nowMs;
@@ -239,6 +247,17 @@ export class Departure {
       await pause(cluster.clock, POLL_MS);
     }
     sends.unmark();
+    this.#hasEndedBacklog = isTimeForOnStop;
+    this.publishStage();
+  }
+
+  /** The shortest deadline of all last hosts counts, because a hook may call any of them. */
+  #isTimeForOnStop(peers: readonly Peer[]): boolean {
+    const { cluster } = this.#host;
+    const drainMs = Math.min(this.#drainMs, ...peers.flatMap((peer) => peer.drainMs ?? []));
+    const backlogMs = drainMs - Math.min(FOR_ON_STOP.ms, drainMs * FOR_ON_STOP.share);
+    const isLate = monotonicNow(cluster.clock) - this.#createdAtMs >= backlogMs;
+    return (isLate && cluster.hasOnStop()) || peers.some(mayWaitBehindBacklog);
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */

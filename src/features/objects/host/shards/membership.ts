@@ -47,6 +47,7 @@ export class HostMembership {
   #leaving: LeaveStage | undefined;
   #onStop: OnStopStage | undefined;
   #sends: SendsStage | undefined;
+  #drainMs: number | undefined;
   #hasLeft = false;
   /** The shard of each batch of states that is in transit on this host. */
   readonly #inTransit: number[] = [];
@@ -132,8 +133,9 @@ export class HostMembership {
     this.#publish();
   }
 
-  setSends(stage: SendsStage | undefined): void {
-    if (stage === this.#sends) return;
+  setSends(stage: SendsStage | undefined, drainMs: number | undefined): void {
+    if (stage === this.#sends && drainMs === this.#drainMs) return;
+    this.#drainMs = drainMs;
     this.#sends = stage;
     this.#publish();
   }
@@ -207,6 +209,7 @@ export class HostMembership {
       ...(this.#leaving !== undefined && { leaving: this.#leaving }),
       ...(this.#onStop !== undefined && { onStop: this.#onStop }),
       ...(this.#sends !== undefined && { sends: this.#sends }),
+      ...(this.#drainMs !== undefined && { drainMs: this.#drainMs }),
       ...(this.storeProbe?.takesKey === true && { takesProbeKey: true }),
     };
   }

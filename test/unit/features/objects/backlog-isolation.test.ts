@@ -129,6 +129,31 @@ test.each(["its own", "another draining"])(
     }),
 );
 
+test("the onStop of an object that moves overtakes a last host's backlog, which is not lost", () =>
+  run(async (sim, [a, b]) => {
+    let delivered = 0;
+    let moving = 0;
+    let reports = 0;
+    const calls = { deliver: () => sleep(200).then(() => delivered++), report: () => reports++ };
+    const Mail = defineObject("mail", { state: () => 0, calls });
+    const Document = defineObject("document", {
+      state: () => 0,
+      calls: { open: () => {} },
+      async onStop(self) {
+        moving += 1;
+        await self.object(Mail, "a").report();
+      },
+    });
+    a.host(Mail);
+    for (const node of [a, b]) node.host(Document, { store: sim.objects });
+    await sleep(1_000);
+    for (let key = 0; key < 10; key += 1) await a.object(Document, `${key}`).open();
+    for (let sent = 0; sent < 40; sent += 1) a.send({ object: "mail", key: "a" }, { call: "deliver" });
+    await a.drain();
+    expect(moving).toBeGreaterThan(0);
+    expect({ delivered, reports }).toEqual({ delivered: 40, reports: moving });
+  }));
+
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {
     let handled = 0;

@@ -8,6 +8,7 @@ import {
   type OnStopStage,
   typeOfGroup,
 } from "../../host-meta.ts";
+import { isOnStop } from "../../messages.ts";
 import { Activation, FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { ReceivedSends } from "../received-sends.ts";
@@ -35,6 +36,8 @@ const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
 const POLL_MS = 20;
 const SHARDS_PER_TURN = 16;
+/** How often a last host searches all its objects for calls of slow `onStop` hooks. */
+const REORDER_MS = 250;
 
 export interface DepartureHost {
   readonly cluster: Cluster;
@@ -72,6 +75,7 @@ export class Departure {
   #slowRounds = 0;
   #hasStoppedAll = false;
   #hasEndedBacklog = false;
+  #reorderedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(host: DepartureHost, membership: HostMembership, pid: Pid) {
     this.#host = host;
@@ -224,6 +228,7 @@ export class Departure {
       const nowMs = monotonicNow(cluster.clock);
       const { isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const peers = this.#peers;
+      if (sends.hasBacklog && peers.some(({ onStop }) => onStop === "slow")) this.#prioritizeOnStop(nowMs);
       isTimeForOnStop = isDraining && this.#isTimeForOnStop(peers);
       if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
@@ -249,6 +254,20 @@ export class Departure {
     sends.unmark();
     this.#hasEndedBacklog = isTimeForOnStop;
     this.publishStage();
+  }
+
+  /**
+   * Hosts that have a successor run their hooks beside this host's backlog, which can outlast a hook's call. All calls from objects
+   * move to the front of that queue together, so that they keep their order.
+   */
+  #prioritizeOnStop(nowMs: number): void {
+    if (nowMs - this.#reorderedAtMs < REORDER_MS) return;
+    this.#reorderedAtMs = nowMs;
+    const { owned, table } = this.#host;
+    for (const shard of owned)
+      for (const slot of table.slotsOf(shard))
+        if (slot instanceof Activation && slot.turns.some(({ chain }) => chain.some(isOnStop)))
+          slot.turns.sort((a, b) => Math.sign(b.chain.length) - Math.sign(a.chain.length));
   }
 
   /** The shortest deadline of all last hosts counts, because a hook may call any of them. */

@@ -2,6 +2,7 @@ import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
 import { BusClosedError, CallFailedError, messageOf } from "../../kernel/errors/errors.ts";
 import { nameOfNode, type Pid } from "../../kernel/ids.ts";
+import { framesOf } from "../../kernel/logging/logger.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
@@ -144,9 +145,9 @@ function sendingOf({
       if (why === "threw") {
         core.counts.messages.handlerErrors += 1;
         const cause = error instanceof CallFailedError ? error.cause : error;
-        // Not the error itself: its fields would escape a logger's redaction of `error`.
+        // Not the error itself: its fields and message would escape a logger's redaction of `error`.
         log.warn(
-          { ...details, ...(cause instanceof Error && { stack: cause.stack }) },
+          { ...details, ...(cause instanceof Error && { stack: `${cause.name}${framesOf(cause)}` }) },
           SEND_FAILED_WARNING,
           trace,
         );

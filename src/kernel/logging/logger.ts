@@ -81,7 +81,8 @@ function stackOf(error: Error): string {
   return `${error.stack ?? error.message}${causesOf(error, MAX_CAUSES)}`;
 }
 
-function framesOf({ message, stack }: Error): string {
+/** Returns the lines of a stack trace without the message. */
+export function framesOf({ message, stack }: Error): string {
   return String(stack).replace(message, "").match(STACK_FRAME)?.join("") ?? "";
 }
 

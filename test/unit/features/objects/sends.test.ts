@@ -169,7 +169,9 @@ test("the warning about a send whose method throws has its stack", async () => {
     host.send({ object: "card", key: "a" }, { call: "pay" });
     await sim.sleep(1_000);
   });
-  expect(warnings).toMatchObject([{ stack: expect.stringContaining("TypeError: no") }]);
+  expect(warnings).toMatchObject([
+    { error: expect.stringMatching(/: no$/), stack: expect.stringMatching(/^TypeError\n +at .*pay/) },
+  ]);
 });
 
 test("a send to a type without a host is reported", async () => {

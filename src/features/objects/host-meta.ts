@@ -71,6 +71,8 @@ export function hasEndedBacklog({ meta }: HostView): boolean {
   return (meta as HostMeta).sends === "ended";
 }
 
+export const BACKLOG_ENDED = "The last host needs the rest of its drain for onStop. Raise deadlineMs.";
+
 export const TOGETHER_DIFFERS =
   "The hosts of an object type disagree on together(), so they send calls back and forth. Give all of them the same definition.";
 

@@ -19,7 +19,7 @@ import { currentOnStopContext } from "../../../runtime/callbacks/on-stop-context
 import { setOutcome } from "../../../runtime/calls/outcome.ts";
 import { isUnsentAnswer } from "../../../runtime/calls/reply.ts";
 import type { Cluster, HostView } from "../cluster.ts";
-import { hasEndedBacklog, TOGETHER_DIFFERS } from "../host-meta.ts";
+import { BACKLOG_ENDED, hasEndedBacklog, TOGETHER_DIFFERS } from "../host-meta.ts";
 import {
   CALL,
   type CallRequest,
@@ -67,8 +67,6 @@ const CALL_BYTES = 1_024;
 function memoryOf(request: HostRequest): number {
   return CALL_BYTES + (request[0] === CALL ? request[3].length : 0);
 }
-
-const BACKLOG_HINT = " Its last host needs the rest of the drain for onStop. Raise deadlineMs.";
 
 const EMPTY_REQUEST: HostRequest = [REPORT];
 
@@ -177,7 +175,7 @@ export class ObjectCall implements RoutedCall {
     const expires = hasEndedBacklog(owner) && drainDeadline.isSet;
     const timeoutMs = this.remainingMs() - (expires ? this.#settings.timeoutMs - callMs : 0);
     if (timeoutMs >= 1) return this.#settings.sends?.transmit(this.#send, owner, queueId, request, timeoutMs);
-    const error = this.#timeout(BACKLOG_HINT);
+    const error = this.#timeout(` ${BACKLOG_ENDED}`);
     this.fail(error, "none");
     return Promise.reject(error);
   }

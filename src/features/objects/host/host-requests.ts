@@ -3,6 +3,7 @@ import { callerOf } from "../../../runtime/processes/handler-context.ts";
 import type { HandlerContext } from "../../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
 import { continueCycleSearch } from "../deadlock-detector.ts";
+import { BACKLOG_ENDED } from "../host-meta.ts";
 import {
   type CallRequest,
   CYCLE,
@@ -124,7 +125,7 @@ export class HostRequests {
     const { calls, reads = {} } = this.#host.definition;
     const { type } = this.#host;
     const sendBack = (): HostReply => {
-      if (send?.isAdopted === true) this.#parts.send({ type, key, method, id }, Value.fromBytes(args), shard);
+      if (send?.isAdopted === true) this.#resendAdopted({ type, key, method, id }, args, shard);
       return [NOT_OWNER, shard, this.#refusals.record(request)];
     };
     const isServed =
@@ -170,6 +171,12 @@ export class HostRequests {
     // The caller's host may leave once it has the answer, so it must know by then that the object has yet to stop.
     this.#parts.departure()?.publishStage();
     return call.result(this.#parts.process.handling() === 0);
+  }
+
+  /** Passes on a message whose sender has stopped, unless it would only return here, ahead of the calls of `onStop` hooks. */
+  #resendAdopted(to: Parameters<RequestParts["send"]>[0], args: Uint8Array, shard: number): void {
+    if (this.#parts.departure()?.hasEndedBacklog !== true) this.#parts.send(to, Value.fromBytes(args), shard);
+    else this.#host.cluster.onSendFailed(to, "receiverEnded", BACKLOG_ENDED);
   }
 
   #report(checksStore: boolean): HostReply | Promise<HostReply> {

@@ -129,8 +129,22 @@ test.each(["its own", "another draining"])(
     }),
 );
 
-test("the onStop of an object that moves overtakes a last host's backlog, which is not lost", () =>
+test("the backlog of a sender that has left does not return ahead of a call from onStop", () =>
+  run(async (_, [a, b]) => {
+    let reports = 0;
+    const report = () =>
+      a.call({ object: "mail", key: "a" }, { call: "deliver" }, { timeoutMs: 3_000 }).then(() => reports++);
+    const Document = defineDocument(() => sleep(500).then(report));
+    a.host(Document);
+    await a.object(Document, "a").edit();
+    await queueMail(a, 200, () => sleep(200), b);
+    await Promise.all([a.drain(), b.drain()]);
+    expect(reports).toBe(1);
+  }));
+
+test.each(["self", "node"])("a moving object's onStop overtakes a last host's backlog with %s.object", (by) =>
   run(async (sim, [a, b]) => {
+    const sender = by === "self" ? a : b;
     let delivered = 0;
     let moving = 0;
     let reports = 0;
@@ -141,18 +155,20 @@ test("the onStop of an object that moves overtakes a last host's backlog, which 
       calls: { open: () => {} },
       async onStop(self) {
         moving += 1;
-        await self.object(Mail, "a").report();
+        await (by === "self" ? self : a).object(Mail, "a").report();
       },
     });
     a.host(Mail);
     for (const node of [a, b]) node.host(Document, { store: sim.objects });
     await sleep(1_000);
     for (let key = 0; key < 10; key += 1) await a.object(Document, `${key}`).open();
-    for (let sent = 0; sent < 40; sent += 1) a.send({ object: "mail", key: "a" }, { call: "deliver" });
+    for (let sent = 0; sent < 40; sent += 1) sender.send({ object: "mail", key: "a" }, { call: "deliver" });
+    await sleep(100);
     await a.drain();
     expect(moving).toBeGreaterThan(0);
     expect({ delivered, reports }).toEqual({ delivered: 40, reports: moving });
-  }));
+  }),
+);
 
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {

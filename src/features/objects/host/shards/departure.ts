@@ -9,6 +9,7 @@ import {
   typeOfGroup,
 } from "../../host-meta.ts";
 import { isOnStop } from "../../messages.ts";
+import type { Turn } from "../../turn.ts";
 import { Activation, FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { ReceivedSends } from "../received-sends.ts";
@@ -90,6 +91,11 @@ export class Departure {
     return this.#finalStop !== undefined || this.#hasStoppedAll;
   }
 
+  /** True once a last host has no more time for its backlog of one-way messages. */
+  get hasEndedBacklog(): boolean {
+    return this.#hasEndedBacklog && this.#membership.isLastHost;
+  }
+
   /**
    * True if a call that names no calling object is served although this host stops its objects. An `onStop` makes such calls through
    * `node.object()` or through a process, and nothing tells them from the other calls of a leaving node. If this type has an `onStop`
@@ -144,7 +150,7 @@ export class Departure {
     const { isLastHost } = this.#membership;
     const drainMs = isLastHost && Number.isFinite(this.#drainMs) ? this.#drainMs : undefined;
     if (hasMarked) this.#membership.setSends(hasBacklog ? "queued" : "running", drainMs);
-    else this.#membership.setSends(isLastHost && this.#hasEndedBacklog ? "ended" : undefined, drainMs);
+    else this.#membership.setSends(this.hasEndedBacklog ? "ended" : undefined, drainMs);
     this.#membership.setLeaving(this.#stage, this.#onStopStage);
   }
 
@@ -228,7 +234,7 @@ export class Departure {
       const nowMs = monotonicNow(cluster.clock);
       const { isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const peers = this.#peers;
-      if (sends.hasBacklog && peers.some(({ onStop }) => onStop === "slow")) this.#prioritizeOnStop(nowMs);
+      if (sends.hasBacklog) this.#prioritizeOnStop(peers, nowMs);
       isTimeForOnStop = isDraining && this.#isTimeForOnStop(peers);
       if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
@@ -257,17 +263,22 @@ export class Departure {
   }
 
   /**
-   * Hosts that have a successor run their hooks beside this host's backlog, which can outlast a hook's call. All calls from objects
-   * move to the front of that queue together, so that they keep their order.
+   * Hosts that have a successor run their hooks beside this host's backlog, which can outlast a hook's call. So the messages of their
+   * nodes move to the front of each queue, and ahead of them all calls from objects if a hook waits for one. Each group keeps its order.
    */
-  #prioritizeOnStop(nowMs: number): void {
-    if (nowMs - this.#reorderedAtMs < REORDER_MS) return;
+  #prioritizeOnStop(peers: readonly Peer[], nowMs: number): void {
+    const nodes = new Set(peers.flatMap(({ node, onStop }) => (onStop === "slow" ? node : [])));
+    if (nodes.size === 0 || nowMs - this.#reorderedAtMs < REORDER_MS) return;
     this.#reorderedAtMs = nowMs;
-    const { owned, table } = this.#host;
-    for (const shard of owned)
-      for (const slot of table.slotsOf(shard))
-        if (slot instanceof Activation && slot.turns.some(({ chain }) => chain.some(isOnStop)))
-          slot.turns.sort((a, b) => Math.sign(b.chain.length) - Math.sign(a.chain.length));
+    const { cluster, owned, table } = this.#host;
+    for (const slot of owned.flatMap((shard) => table.activationsIn(shard))) {
+      const hasHookCall = slot.turns.some(({ chain }) => chain.some(isOnStop));
+      const rankOf = ({ caller, chain }: Turn): number => {
+        if (hasHookCall && chain.length > 0) return 0;
+        return caller !== undefined && nodes.has(caller.node ?? cluster.id) ? 1 : 2;
+      };
+      slot.turns.sort((a, b) => rankOf(a) - rankOf(b));
+    }
   }
 
   /** The shortest deadline of all last hosts counts, because a hook may call any of them. */

@@ -130,5 +130,6 @@ test.each([
     },
   });
   await eventually(() => absent.includes("at.hub"));
-  expect(absent).toEqual(["at.hub"]);
+  // A query takes any number of replies, and now and then gets two here.
+  expect(new Set(absent)).toEqual(new Set(["at.hub"]));
 });

@@ -281,7 +281,7 @@ describe.each([false, true])("with strict: %s", (strict) => {
           if (runs === 2) await track("wait", new Promise(() => {}));
           return { stop: () => track("state", {}) };
         },
-        { strict },
+        { strict, abandonStartMs: 10_000 },
       );
       await sim.sleep(40_000);
       expect(runs).toBe(3);

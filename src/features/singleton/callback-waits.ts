@@ -4,6 +4,7 @@ import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { MAX_TIMER_MS, monotonicNow, untilAborted } from "../../kernel/time/clock.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { Process } from "../../runtime/types.ts";
+import type { JobSettings } from "./job-settings.ts";
 import type { HeldName } from "./singleton-name.ts";
 import type { SingletonRun } from "./singleton-run.ts";
 
@@ -14,6 +15,8 @@ const START_GRACE_MS = 30_000;
 
 const ABANDONED_WARNING =
   "The start of a singleton did not return after fail(), and is abandoned. End its waits when signal aborts.";
+const BLOCKED_WARNING =
+  "The start of a singleton has not returned after fail(), so the job cannot start again. End its waits when signal aborts, or set abandonStartMs.";
 const OVER_LIMIT_HINT =
   " It must return within limits.singletonMs. Run the job itself in the background, until signal aborts.";
 const LEAVING_HINT = " This node is leaving and no longer waits for it. End the job when signal aborts.";
@@ -28,6 +31,7 @@ export interface CallbackOwner {
   readonly name: string;
   readonly member: Process;
   readonly leaving: AbortSignal;
+  readonly settings: JobSettings;
 }
 
 /**
@@ -71,9 +75,12 @@ export async function awaitCallback<R>(
   return Promise.race([work, endOfWait.then(() => Promise.reject(new BusClosedError()))]);
 }
 
-/** Settles like `started`, but gives up some time after `fail`: `start` may be waiting for a connection that has closed. */
+/**
+ * Settles like `started`, but gives up some time after `fail`: `start` may be waiting for a connection that has closed. It may also
+ * be working, so a strict singleton only warns by default.
+ */
 export async function abandonAfterFailure(
-  { core, log, member, name }: CallbackOwner,
+  { core, log, member, name, settings }: CallbackOwner,
   started: Promise<void>,
   run: Pick<SingletonRun<unknown>, "failure">,
   stopping: AbortSignal,
@@ -83,9 +90,13 @@ export async function abandonAfterFailure(
   const waitEnded = new AbortController();
   const endOfWait = untilAborted(member.signal, untilAborted(waitEnded.signal, started));
   const graceMs = Math.max(HANDLER_GRACE_MS, core.limits.singletonMs);
-  if (await core.drainDeadline.wait("stopCallbacks", graceMs, endOfWait)) return started;
+  const { abandonStartMs = settings.strict ? Number.POSITIVE_INFINITY : graceMs } = settings;
+  const abandons = abandonStartMs <= MAX_TIMER_MS;
+  if (await core.drainDeadline.wait("stopCallbacks", abandons ? abandonStartMs : graceMs, endOfWait))
+    return started;
   // Otherwise each abandoned `start` would leave a listener on the member's signal.
   waitEnded.abort();
-  log.warn({ singleton: name }, ABANDONED_WARNING);
-  throw run.failure.error;
+  log.warn({ singleton: name }, abandons ? ABANDONED_WARNING : BLOCKED_WARNING);
+  if (abandons) throw run.failure.error;
+  return started;
 }

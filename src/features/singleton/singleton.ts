@@ -26,6 +26,7 @@ import {
 } from "./callback-waits.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
+import type { JobSettings } from "./job-settings.ts";
 import { type CandidateStatus, groupOf, isAvailable, joinOrExit, publishStatus } from "./singleton-group.ts";
 import { acquireName, type HeldName, strictHolderOf } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
@@ -89,11 +90,12 @@ export class Candidate<T> implements Singleton {
     context: CandidateContext,
     name: string,
     start: (role: SingletonRole<T>) => Started<T>,
-    strict: boolean,
+    settings: JobSettings,
     ofFamily?: Required<Pick<CandidateStatus, "family" | "host" | "failures">>,
     expectsCandidate = (): boolean => false,
   ) {
     const { core, node } = context;
+    const { strict } = settings;
     this.#node = node;
     this.#core = core;
     this.#name = name;
@@ -126,7 +128,7 @@ export class Candidate<T> implements Singleton {
     });
     // All jobs of a family may fail at once.
     const log = ofFamily === undefined ? core.logger : context.log;
-    this.#owner = { core, log, name, member: this.#member, leaving: this.#leaving.signal };
+    this.#owner = { core, log, name, member: this.#member, leaving: this.#leaving.signal, settings };
     this.#loopDone = this.#runLoop();
   }
 

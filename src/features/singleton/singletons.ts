@@ -2,7 +2,6 @@ import type { ClusterNode } from "../../api/cluster-node.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { JobState, JobStats } from "../../kernel/telemetry/job-stats.ts";
-import { checkBoolean } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
@@ -11,12 +10,13 @@ import { JobSlots } from "./family/job-slots.ts";
 import { familySettingsOf } from "./family/options.ts";
 import type { KeyedRole, SingletonFamily, SingletonsOptions } from "./family/types.ts";
 import { SingletonDirectory } from "./job-directory.ts";
+import { jobSettingsOf } from "./job-settings.ts";
 import { Candidate, type CandidateContext } from "./singleton.ts";
 import { checkSameStrictness } from "./singleton-group.ts";
 import { untilRunning } from "./singleton-ready.ts";
 import type { Singleton, SingletonOptions, SingletonRole, Started } from "./types.ts";
 
-const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true });
+const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true, abandonStartMs: true });
 /** A deploy may move thousands of jobs. Each kind of change is logged this many times a minute. */
 const LINES_PER_MINUTE = 20;
 /** This many jobs begin to leave together. One by one, a busy node would need a turn of the event loop and a frame for each. */
@@ -69,14 +69,12 @@ export class Singletons {
     core.checkAcceptsWork();
     checkText(name, "name");
     checkFunction(start, "start", "a function that starts it");
-    const strict = checkMethodOptions(options, "singleton", OPTION_KEYS)?.strict ?? false;
-    const replace = options?.replace ?? false;
-    checkBoolean("strict", strict);
-    checkBoolean("replace", replace);
+    const settings = jobSettingsOf(checkMethodOptions(options, "singleton", OPTION_KEYS) ?? {});
+    const { replace, strict } = settings;
     // This throws if no lease servers are configured. The candidate would otherwise wait forever.
     if (strict) node.strictNames.whereis(name);
     checkSameStrictness(node, name, strict);
-    const candidate = new Candidate(this.#context, name, start, strict);
+    const candidate = new Candidate(this.#context, name, start, settings);
     if (replace) for (const old of this.#candidatesOf(name)) void old.leave();
     const candidates = getOrCreate(this.#candidates, name, () => new Map()).set(candidate, start);
     candidate.leaving.addEventListener("abort", () => {

@@ -22,7 +22,7 @@ export interface SingletonRole<T> extends Role<T> {
    * Ends this run, for example because its connection has closed: `signal` aborts, `stop` runs, the error is logged, and the job starts
    * again. That takes about a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
    *
-   * A `start` that has not returned 10 s later is abandoned, and its `handed` goes to the next run.
+   * A `start` that is still running delays that: see `abandonStartMs` in `SingletonOptions`.
    */
   readonly fail: (error?: unknown) => void;
 }
@@ -47,6 +47,11 @@ export interface SingletonOptions {
   readonly strict?: boolean | undefined;
   /** For hot reload: withdraws this node's earlier candidacies for the name, as their `leave()` does. Default: false. */
   readonly replace?: boolean | undefined;
+  /**
+   * How long a `start` may go on after `fail`. Then it is abandoned, and the next run can overlap it. Default: 10,000, or
+   * `limits.singletonMs` if that is longer. With `strict`: `Infinity`.
+   */
+  readonly abandonStartMs?: number | undefined;
 }
 
 /**

@@ -73,7 +73,7 @@ export class FamilySimulation extends DurableObjectSimulation {
 
   joinFamily(member: NodeInstance): void {
     if (member.state !== "running" || member.node === undefined) return;
-    const { concurrentMoves, keysMs, maxJobsPerNode, strict } = this.familyPlan;
+    const { concurrentMoves, keysMs, maxJobsPerNode, singletonMs, strict } = this.familyPlan;
     const keys = async (): Promise<readonly string[]> => {
       const { source } = this;
       await pause(member.clock, keysMs);
@@ -83,6 +83,8 @@ export class FamilySimulation extends DurableObjectSimulation {
       keys,
       strict,
       replace: true,
+      // Some starts hang after `fail`.
+      ...(strict && { abandonStartMs: Math.max(10_000, singletonMs) }),
       refreshMs: 10_000,
       rebalanceAfterMs: REBALANCE_AFTER_MS,
       ...(concurrentMoves && { concurrentMoves }),

@@ -285,7 +285,7 @@ export class FamilyHost<T> implements SingletonFamily {
   }
 
   #add(key: string, failures: number): void {
-    const { family, maxJobsPerNode, strict } = this.#settings;
+    const { family, maxJobsPerNode } = this.#settings;
     // There may be two planners, or one of version 0.5.0, which knows no limits.
     if (this.#candidates.size >= maxJobsPerNode || !this.#slots.hasRoom(family, key, maxJobsPerNode)) {
       this.#context.log.warn({ singletons: family, key, maxJobsPerNode }, FULL_WARNING);
@@ -296,7 +296,7 @@ export class FamilyHost<T> implements SingletonFamily {
         this.#context,
         `${family}:${key}`,
         (role) => this.#start.call(undefined, { ...role, key }),
-        strict,
+        this.#settings,
         { family, host: this.#process.pid, failures },
         () =>
           this.#status.leaves &&

@@ -1,8 +1,9 @@
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
-import { checkBoolean, checkWholeNumber } from "../../../kernel/validation/options.ts";
+import { checkWholeNumber } from "../../../kernel/validation/options.ts";
 import { checkText } from "../../../kernel/validation/text.ts";
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import { checkMethodOptions, keysOf } from "../../../runtime/waiting/wait-options.ts";
+import { checkDuration, type JobSettings, jobSettingsOf } from "../job-settings.ts";
 import type { SingletonsOptions } from "./types.ts";
 
 const OPTION_KEYS = keysOf<SingletonsOptions>({
@@ -13,16 +14,15 @@ const OPTION_KEYS = keysOf<SingletonsOptions>({
   rebalanceAfterMs: true,
   maxJobsPerNode: true,
   concurrentMoves: true,
+  abandonStartMs: true,
 });
 const DEFAULT_MS = 30_000;
 /** The name leaves about as much room for a key. */
 const MAX_FAMILY_BYTES = 256;
 
-export interface FamilySettings {
+export interface FamilySettings extends JobSettings {
   readonly family: string;
   readonly keys: SingletonsOptions["keys"];
-  readonly strict: boolean;
-  readonly replace: boolean;
   readonly refreshMs: number;
   readonly rebalanceAfterMs: number;
   readonly maxJobsPerNode: number;
@@ -43,18 +43,14 @@ export function familySettingsOf(family: unknown, options: SingletonsOptions): F
     maxJobsPerNode = Number.POSITIVE_INFINITY,
     rebalanceAfterMs = DEFAULT_MS,
     refreshMs = DEFAULT_MS,
-    replace = false,
-    strict = false,
   } = options;
-  checkBoolean("strict", strict);
-  checkBoolean("replace", replace);
+  const job = jobSettingsOf(options);
   checkDuration("refreshMs", refreshMs, 1);
   checkDuration("rebalanceAfterMs", rebalanceAfterMs, 0);
   return {
     family: checkText(name, "family", MAX_FAMILY_BYTES),
     keys,
-    strict,
-    replace,
+    ...job,
     refreshMs,
     rebalanceAfterMs,
     maxJobsPerNode: checkCount("maxJobsPerNode", maxJobsPerNode),
@@ -64,9 +60,4 @@ export function familySettingsOf(family: unknown, options: SingletonsOptions): F
 
 function checkCount(path: string, value: unknown): number {
   return value === Number.POSITIVE_INFINITY ? value : checkWholeNumber(path, value);
-}
-
-function checkDuration(path: string, value: unknown, minMs: number): void {
-  if (typeof value !== "number" || !(value >= minMs))
-    throw new InvalidArgumentError(path, value, `a number of milliseconds of at least ${minMs}, or Infinity`);
 }

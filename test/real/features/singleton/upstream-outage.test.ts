@@ -94,7 +94,7 @@ test.concurrent.for([false, true])(
       return { handle, stop: () => handed };
     };
     const families = [first, second, third].map((node) =>
-      node.singletons("feed", start, { keys: KEYS, strict }),
+      node.singletons("feed", start, { keys: KEYS, strict, ...(strict && { abandonStartMs: 10_000 }) }),
     );
     const running = () => families.flatMap(({ localKeys }) => localKeys).sort();
     const what = () => `${running().length} jobs run, with ${countSockets()} sockets`;

@@ -1,6 +1,12 @@
 import { describe, expect, expectTypeOf, test } from "vitest";
 import { groupOf } from "../../../../src/features/singleton/singleton-group.ts";
-import { type ClusterNode, defineNames, type SingletonRole, type Started } from "../../../../src/index.ts";
+import {
+  type ClusterNode,
+  defineNames,
+  type SingletonOptions,
+  type SingletonRole,
+  type Started,
+} from "../../../../src/index.ts";
 import { type SimulateOptions, type Simulation, simulate } from "../../../../src/testing.ts";
 
 type Start = (role: SingletonRole<string>) => Started<string>;
@@ -51,7 +57,7 @@ describe.each([false, true])("with strict: %s", (strict) => {
           },
         };
       });
-      node.singleton("job", start, { strict });
+      node.singleton("job", start, strict ? { strict, abandonStartMs: 10_000 } : {});
       await sim.eventually(() => handed.length === 2);
       expect(warnings.filter((text) => text.includes("has called fail()"))).toHaveLength(2);
       await sim.sleep(16_000);
@@ -122,6 +128,46 @@ describe.each([false, true])("with strict: %s", (strict) => {
       },
       { nodes: 2, delayMs: [100, 300] },
     ),
+  );
+});
+
+describe.each(["singleton", "singletons"])("with node.%s", (method) => {
+  const open = (node: ClusterNode, start: Start, options: SingletonOptions) =>
+    method === "singleton"
+      ? node.singleton("job", start, options)
+      : node.singletons("job", start, { ...options, keys: ["a"] });
+
+  test.each([{ strict: true }, { abandonStartMs: Number.POSITIVE_INFINITY }])(
+    "J9: with %o, a slow start after fail() keeps the job, and warns",
+    (options) =>
+      run(
+        async (sim, nodes, warnings) => {
+          const { handed, start } = restarting(() => sleep(40_000).then(() => ({ stop: () => "second" })));
+          for (const node of nodes) open(node, start, options);
+          await sim.eventually(() => handed.length === 2);
+          await sim.sleep(39_000);
+          expect(handed).toHaveLength(2);
+          expect(warnings.filter((text) => text.includes("or set abandonStartMs"))).toHaveLength(1);
+          await sim.eventually(() => handed.length === 3);
+          expect(handed[2]).toBe("second");
+        },
+        { nodes: 2 },
+      ),
+  );
+
+  test("J9: abandonStartMs restarts a strict job whose start hangs after fail()", () =>
+    run(async (sim, [node]) => {
+      const { handed, start } = restarting(() => new Promise(() => {}));
+      open(node, start, { strict: true, abandonStartMs: 500 });
+      await sim.eventually(() => handed.length === 2);
+      await sim.sleep(3_000);
+      expect(handed).toEqual([undefined, "first", "first"]);
+    }));
+
+  test.each([-1, Number.NaN, "10"])("abandonStartMs: %o is refused", (abandonStartMs) =>
+    run(async (_, [node]) => {
+      expect(() => open(node, refuse, { abandonStartMs } as SingletonOptions)).toThrow("abandonStartMs is");
+    }),
   );
 });
 

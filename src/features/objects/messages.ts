@@ -34,7 +34,7 @@ export type CallRequest = readonly [
   watch?: WatchRequest | undefined,
   /** The context of the caller's span. */
   span?: string | undefined,
-  /** True if an `onStop` waits for the reply. Unlike `chain`, it only affects memory, not the order of calls or cycles. */
+  /** True if an `onStop` waits for the reply. Unlike `chain`, it affects neither the gates of a closing shard nor cycles. */
   isForOnStop?: boolean | undefined,
   /** Only for a `CallSequence`: a name under which `UNWATCH` withdraws the call, and the failed calls before it. */
   sequence?: readonly [name: string, failed: CallSequence["failed"]] | undefined,

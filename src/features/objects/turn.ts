@@ -19,6 +19,8 @@ export interface Turn {
   readonly firstSentMs?: number | undefined;
   /** The size of the encoded arguments. */
   readonly bytes?: number;
+  /** True for a one-way message. Those from nodes of 0.5.0 look like calls. */
+  readonly isSend?: boolean;
   /** Set for a one-way message without a timeout: how long it would wait as a call. */
   readonly renewalMs?: number | undefined;
   /** True while the call must not start, because its store is probably too slow for it. */

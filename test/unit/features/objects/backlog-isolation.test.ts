@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { type ClusterNode, defineObject, type ObjectStore } from "../../../../src/index.ts";
 import { type Simulation, simulate } from "../../../../src/testing.ts";
 
@@ -169,6 +169,111 @@ test.each(["self", "node"])("a moving object's onStop overtakes a last host's ba
     expect({ delivered, reports }).toEqual({ delivered: 40, reports: moving });
   }),
 );
+
+describe.each(["self", "node"])("an onStop's call through %s.object", (by) => {
+  /** Drains node a, whose hook calls an object that has a backlog from a. Returns how many sends had run before that call. */
+  async function drainBehind(
+    sim: Simulation,
+    count: number,
+    setUp: (host: (node: ClusterNode) => void) => void,
+  ) {
+    const [a] = sim.nodes as Nodes;
+    const order: number[] = [];
+    let before: number | undefined;
+    const calls = {
+      deliver: (_self: unknown, index: number) => sleep(200).then(() => order.push(index)),
+      report: () => order.length,
+    };
+    const Mail = defineObject("mail", { state: () => 0, calls });
+    const Document = defineObject("document", {
+      state: () => 0,
+      calls: { open: () => {} },
+      async onStop(self) {
+        await sleep(500);
+        before = await (by === "self" ? self : a).object(Mail, "a").report();
+      },
+    });
+    setUp((node) => void node.host(Mail, { store: sim.objects }));
+    a.host(Document);
+    await sleep(1_000);
+    await a.object(Document, "a").open();
+    const indexes = Array.from({ length: count }, (_, index) => index);
+    for (const index of indexes) a.send({ object: "mail", key: "a" }, { call: "deliver", args: [index] });
+    await sleep(100);
+    await a.drain();
+    await sleep(count * 200);
+    expect(order).toEqual(indexes);
+    return before;
+  }
+
+  test("G2: waits for a backlog that ends within its timeout", () =>
+    run(async (sim, [, b]) => {
+      expect(await drainBehind(sim, 20, (host) => host(b))).toBe(20);
+    }));
+
+  test("overtakes a long backlog on a host that stays", () =>
+    run(async (sim, [, b]) => {
+      expect(await drainBehind(sim, 100, (host) => host(b))).toBeLessThan(100);
+    }));
+
+  test("overtakes a long backlog that a new host takes over", () =>
+    run(async (sim, [a, b]) => {
+      const before = await drainBehind(sim, 100, (host) => {
+        host(a);
+        setTimeout(() => host(b), 3_000);
+      });
+      expect(before).toBeLessThan(100);
+    }));
+});
+
+test("an onStop's call is not shed behind a backlog in which other calls time out", () =>
+  run(async (_, [a, b, c]) => {
+    let reports = 0;
+    const deliver = (node: ClusterNode) => node.call({ object: "mail", key: "a" }, { call: "deliver" });
+    const Document = defineDocument(() => deliver(a).then(() => reports++));
+    a.host(Document);
+    await a.object(Document, "a").edit();
+    await queueMail(b, 300, () => sleep(200));
+    const poller = setInterval(() => deliver(c).catch(() => {}), 500);
+    await sleep(20_000);
+    await expect(deliver(c)).rejects.toMatchObject({ limit: "timeoutMs" });
+    await a.drain();
+    clearInterval(poller);
+    expect(reports).toBe(1);
+  }));
+
+test("O5: an alarm runs after the backlog that was queued before it was due", () =>
+  run(async (_, [a]) => {
+    let handled = 0;
+    let handledAtAlarm: number | undefined;
+    const Batch = defineObject("batch", {
+      state: () => 0,
+      calls: { arm: (self) => self.alarm(1_000), add: () => sleep(200).then(() => handled++) },
+      onAlarm: () => {
+        handledAtAlarm = handled;
+      },
+    });
+    a.host(Batch);
+    await a.object(Batch, "a").arm();
+    for (let sent = 0; sent < 50; sent += 1) a.send({ object: "batch", key: "a" }, { call: "add" });
+    await sleep(11_000);
+    expect(handledAtAlarm).toBe(50);
+  }));
+
+test("close() of a last host gives up on sends whose store keeps failing", () =>
+  run(async (sim, [a, b]) => {
+    const store: ObjectStore = {
+      claim: () => Promise.reject(new Error("The store is down.")),
+      save: (...args) => sim.objects.save(...args),
+      due: (...args) => sim.objects.due(...args),
+    };
+    const host = a.host(defineObject("item", { state: () => 0, calls: { add: () => {} } }), { store });
+    await sleep(1_000);
+    for (let key = 0; key < 5; key += 1) b.send({ object: "item", key: `${key}` }, { call: "add" });
+    await sleep(100);
+    expect(await Promise.race([host.close().then(() => "closed"), sleep(7_000)])).toBe("closed");
+    expect(b.stats().discarded?.receiverEnded).toBe(5);
+  }));
 
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {

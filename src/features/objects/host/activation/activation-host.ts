@@ -18,6 +18,8 @@ export interface ActivationHost<Activation> {
   readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
+  /** True while the host leaves, and no other can take its place. */
+  readonly isLastHostLeaving?: boolean;
   /** Spawns the process that represents an activation and exits with it. */
   spawn(): Process;
   /** Returns a handle through which a local object calls another object. */

@@ -349,7 +349,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       if (!budget.take()) return true;
       const turn = this.#mustStart()
         ? deferredStartTurn(this, this.state.definition)
-        : nextTurn(this, this.#host.cluster);
+        : nextTurn(this, this.#host.cluster, this.#host.isLastHostLeaving);
       if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
     }
     return false;

@@ -3,7 +3,8 @@ import { LoadShedder } from "../../../../runtime/overload/load-shedder.ts";
 import { SWEEP_MS } from "../../../../runtime/processes/mailbox.ts";
 import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
-import type { Turn } from "../../turn.ts";
+import { isForOnStop, type Turn } from "../../turn.ts";
+import { OnStopPriority } from "./on-stop-priority.ts";
 
 /** Sends do not expire, so those that wait for long must leave memory for other objects. Returns a refusal if they would not. */
 export function refusalOfLateSends({ inboundBytes }: Cluster): HostReply | undefined {
@@ -34,7 +35,12 @@ export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostR
 }
 
 /** Removes and returns the first entry of a non-empty queue. Undefined if that entry is refused or its caller has given up. */
-export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): Turn | undefined {
+export function nextTurn(
+  { backlog, turns }: TurnQueue,
+  { runQueue }: Cluster,
+  isLastHostLeaving = false,
+): Turn | undefined {
+  backlog?.onStopPriority?.reorder(isLastHostLeaving);
   const turn = turns.shift() as Turn;
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
   if (turn.caller === undefined) return mayBegin ? turn : undefined;
@@ -46,6 +52,8 @@ export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): 
 
 /** Applies mailbox limits and load shedding to the call queue of one object. It exists only while calls have to wait. */
 export class TurnBacklog {
+  /** Created when an `onStop` first has to wait in the queue. */
+  onStopPriority: OnStopPriority | undefined;
   readonly #cluster: Cluster;
   readonly #now: () => number;
   /** The object's call queue. Other code removes entries from it too. */
@@ -77,7 +85,12 @@ export class TurnBacklog {
     }
     if (refusal !== undefined) return refusal;
     if (turns.length === 0) this.#shedder.filled(this.#now());
-    if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
+    // The shedder's estimate does not hold for a call that can overtake sends.
+    const mayOvertake = isForOnStop(turn) && turns.some(({ isSend }) => isSend);
+    if (mayOvertake) {
+      this.onStopPriority ??= new OnStopPriority(this.#cluster, turns);
+      this.onStopPriority.add(turn);
+    } else if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
     this.#count(turn, 1);
     return undefined;

@@ -8,8 +8,6 @@ import {
   type OnStopStage,
   typeOfGroup,
 } from "../../host-meta.ts";
-import { isOnStop } from "../../messages.ts";
-import type { Turn } from "../../turn.ts";
 import { Activation, FINISH_MS } from "../activation/activation.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { ReceivedSends } from "../received-sends.ts";
@@ -37,8 +35,6 @@ const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;
 /** How often a leaving host checks its stage and that of others, and how many shards it stops in one turn of the event loop. */
 const POLL_MS = 20;
 const SHARDS_PER_TURN = 16;
-/** How often a last host searches all its objects for calls of slow `onStop` hooks. */
-const REORDER_MS = 250;
 
 export interface DepartureHost {
   readonly cluster: Cluster;
@@ -60,6 +56,8 @@ interface Peer extends HostMeta {
  * nowhere. So hosts that nobody can replace serve on until no leaving host, of any type on any node, has work left that may call them.
  */
 export class Departure {
+  /** As of the last published stage, because each turn of an object reads it. */
+  isLastHost = false;
   readonly #host: DepartureHost;
   readonly #membership: HostMembership;
   readonly #pid: Pid;
@@ -76,7 +74,6 @@ export class Departure {
   #slowRounds = 0;
   #hasStoppedAll = false;
   #hasEndedBacklog = false;
-  #reorderedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(host: DepartureHost, membership: HostMembership, pid: Pid) {
     this.#host = host;
@@ -148,6 +145,7 @@ export class Departure {
   publishStage(): void {
     const { hasBacklog, hasMarked } = this.#host.sends;
     const { isLastHost } = this.#membership;
+    this.isLastHost = isLastHost;
     const drainMs = isLastHost && Number.isFinite(this.#drainMs) ? this.#drainMs : undefined;
     if (hasMarked) this.#membership.setSends(hasBacklog ? "queued" : "running", drainMs);
     else this.#membership.setSends(this.hasEndedBacklog ? "ended" : undefined, drainMs);
@@ -234,7 +232,6 @@ export class Departure {
       const nowMs = monotonicNow(cluster.clock);
       const { isSet: isDraining, keepsSingletons } = cluster.drainDeadline;
       const peers = this.#peers;
-      if (sends.hasBacklog) this.#prioritizeOnStop(peers, nowMs);
       isTimeForOnStop = isDraining && this.#isTimeForOnStop(peers);
       if (isTimeForOnStop) {
         if (nowMs - closedAtMs >= FINISH_MS) break;
@@ -262,32 +259,13 @@ export class Departure {
     this.publishStage();
   }
 
-  /**
-   * Hosts that have a successor run their hooks beside this host's backlog, which can outlast a hook's call. So the messages of their
-   * nodes move to the front of each queue, and ahead of them all calls from objects if a hook waits for one. Each group keeps its order.
-   */
-  #prioritizeOnStop(peers: readonly Peer[], nowMs: number): void {
-    const nodes = new Set(peers.flatMap(({ node, onStop }) => (onStop === "slow" ? node : [])));
-    if (nodes.size === 0 || nowMs - this.#reorderedAtMs < REORDER_MS) return;
-    this.#reorderedAtMs = nowMs;
-    const { cluster, owned, table } = this.#host;
-    for (const slot of owned.flatMap((shard) => table.activationsIn(shard))) {
-      const hasHookCall = slot.turns.some(({ chain }) => chain.some(isOnStop));
-      const rankOf = ({ caller, chain }: Turn): number => {
-        if (hasHookCall && chain.length > 0) return 0;
-        return caller !== undefined && nodes.has(caller.node ?? cluster.id) ? 1 : 2;
-      };
-      slot.turns.sort((a, b) => rankOf(a) - rankOf(b));
-    }
-  }
-
   /** The shortest deadline of all last hosts counts, because a hook may call any of them. */
   #isTimeForOnStop(peers: readonly Peer[]): boolean {
     const { cluster } = this.#host;
     const drainMs = Math.min(this.#drainMs, ...peers.flatMap((peer) => peer.drainMs ?? []));
     const backlogMs = drainMs - Math.min(FOR_ON_STOP.ms, drainMs * FOR_ON_STOP.share);
     const isLate = monotonicNow(cluster.clock) - this.#createdAtMs >= backlogMs;
-    return (isLate && cluster.hasOnStop()) || peers.some(mayWaitBehindBacklog);
+    return isLate && cluster.hasOnStop();
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */
@@ -349,11 +327,6 @@ export class Departure {
     const usedMs = monotonicNow(this.#host.cluster.clock) - Math.max(turnBeganAtMs, this.#createdAtMs);
     return Math.max(STOP_PAUSE_MS, FINISH_MS - usedMs);
   }
-}
-
-/** True for another node's last host that no longer waits for backlogs, and whose `onStop` hooks may be calling an object with one. */
-function mayWaitBehindBacklog({ isAble, isRemote, onStop }: Peer): boolean {
-  return isRemote && isAble && onStop === "slow";
 }
 
 /** Hosts of earlier versions publish no stage. They are stopping objects while they own shards but take no more. */

@@ -76,7 +76,7 @@ export class ObjectTable {
     this.#starts = {
       ...{ host, clock, memory, hasOnStop, probe: host.probe, stoppingSinceMs: undefined },
       ...{
-        drainDeadline: host.cluster.drainDeadline,
+        isLeaving: () => host.cluster.drainDeadline.isSet || host.isLastHostLeaving === true,
         refusalOfSends: (freesSlot) => this.#refusalOfSends(freesSlot),
         loader: this.#loader,
         alarmStarts: this.#alarmStarts,

@@ -79,7 +79,8 @@ export interface StartContext {
   readonly clock: Clock;
   readonly probe: CycleProbe;
   readonly memory: ObjectMemory;
-  readonly drainDeadline?: { readonly isSet: boolean };
+  /** True if the node drains, or the host leaves without a successor. */
+  isLeaving?(): boolean;
   hasOnStop: boolean;
   readonly loader: Loader | undefined;
   /** Since when some object of the type has always been stopping. */
@@ -276,12 +277,12 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
     const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
     const cause = hook === undefined ? (this.failure ?? slow) : slow;
-    const isDraining = this.#context.drainDeadline?.isSet === true;
-    // A store or hook that keeps failing must not use up a drain. One that is only slow may.
-    const failsInDrain = cause !== slow && !(cause instanceof StoreTimeoutError) && isDraining;
-    const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !failsInDrain;
+    const isLeaving = this.#context.isLeaving?.() === true;
+    // A store or hook that keeps failing must not hold up a host that leaves. One that is only slow may.
+    const givesUp = cause !== slow && !(cause instanceof StoreTimeoutError) && isLeaving;
+    const mayYetStart = this.noRoom === undefined && !isDamage(cause) && !givesUp;
     // No code of the object has failed, so the sender must count a discard and not a handler error.
-    const discardsSends = isDraining && this.backoff === undefined && !isDamage(cause);
+    const discardsSends = isLeaving && this.backoff === undefined && !isDamage(cause);
     const full =
       (hook ?? this.failure) === undefined ? undefined : this.#context.refusalOfSends?.(hook === undefined);
     for (const request of this.turns.splice(0)) {

@@ -200,7 +200,7 @@ export class Messaging {
    * @param released resolves when lookups no longer find this node
    */
   async finish(released: Promise<void> | undefined): Promise<void> {
-    const { clock, drainDeadline, limits, machine, processes, roundTrips, self } = this.#core;
+    const { clock, drainDeadline, limits, machine, roundTrips, self } = this.#core;
     const hasRefused = this.receiver.hasRefusedForDrain;
     const graceEndsAtMs = hasRefused ? monotonicNow(clock) + roundTrips.waitMs(RESEND_GRACE) : 0;
     const leftMs = (): number => Math.max(drainDeadline.endsAtMs, graceEndsAtMs) - monotonicNow(clock);
@@ -211,10 +211,14 @@ export class Messaging {
       const peers = machine.nodes().flatMap(({ id }) => (id === self || machine.isSuspect(id) ? [] : id));
       await this.receiver.awaitLateMessages(peers, graceEndsAtMs);
     }
-    // A drain that refuses messages has not waited for these sends yet.
-    while (!this.isStopCalled && !processes.acceptsRemote && this.senders.holdsSends && leftMs() > 0)
-      await pause(RETRY_MS.first);
-    await this.senders.finish(Math.min(limits.callMs, leftMs()));
+    // A drain that refuses messages has not waited for held sends yet. And in any drain, a send can come back, or be left for this
+    // node to forward, after the last check for work.
+    const mustWait = (): boolean =>
+      drainDeadline.isSet && !this.isStopCalled && this.senders.holdsSends && leftMs() > 0;
+    do {
+      while (mustWait()) await pause(RETRY_MS.first);
+      await this.senders.finish(Math.min(limits.callMs, leftMs()));
+    } while (mustWait());
   }
 
   #resolve(to: Address, path: string): Target {

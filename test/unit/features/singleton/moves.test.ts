@@ -70,6 +70,23 @@ describe.each([false, true])("a singleton with strict: %s", (strict) => {
     }),
   );
 
+  // The holder returns its mailbox 500 ms after `leave()`. The sender's drain takes a few round trips.
+  test.each([460, 470, 480])(
+    "N1: a drain waits for a send that returns as it ends (sent at %i ms)",
+    (sentAtMs) =>
+      run(async (sim, [a, b, c]) => {
+        const { handled, jobs } = await startJob(sim, [a, b], { stopMs: 8_000 });
+        a.send(to, "wait");
+        await sim.sleep(100);
+        const left = jobs[0].leave();
+        await sim.sleep(sentAtMs);
+        c.send(to, 1);
+        await Promise.all([c.drain({ deadlineMs: 30_000 }), left]);
+        await sim.sleep(1_000);
+        expect(handled).toEqual([1]);
+      }),
+  );
+
   test("N1: the next holder gets the messages behind a handler that waits for the signal", () =>
     run(async (sim, [a, b, c]) => {
       const { handled } = await startJob(sim, [a, b]);

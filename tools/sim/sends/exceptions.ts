@@ -24,7 +24,8 @@ const OVERHEAD_BYTES = 512;
 interface Term {
   readonly holder: NodeInstance;
   readonly signal: AbortSignal;
-  readonly sinceMs: number;
+  /** When all nodes know of it. */
+  readonly knownAtMs: number;
   readonly movesUntilMs: number;
 }
 
@@ -79,7 +80,7 @@ export class ExceptionTracker {
     const term = {
       holder,
       signal,
-      sinceMs: nowMs,
+      knownAtMs: nowMs + NEWS_MS + this.#returnMs(holder),
       movesUntilMs: this.#terms.has(key) ? nowMs + this.#plan.startMs : 0,
     };
     this.#terms.set(key, term);
@@ -187,7 +188,16 @@ export class ExceptionTracker {
     const term = this.#terms.get(key);
     if (address === "strictName") return term?.signal.aborted !== false;
     if (address !== "familyJob" || !this.#hasSkippedHandover) return false;
-    return term === undefined || term.signal.aborted || this.#cluster.nowMs - term.sinceMs < NEWS_MS;
+    return term === undefined || term.signal.aborted || this.#cluster.nowMs < term.knownAtMs;
+  }
+
+  /** The time that a node needs to return the messages that had no receiver. Its news waits behind them (A2). */
+  #returnMs({ name }: NodeInstance): number {
+    const returning = [...this.#ledger.unhandled].filter(
+      ({ exceptions, location, sender }) =>
+        exceptions.has("noReceiver") && sender.name !== name && (location === undefined || location === name),
+    );
+    return (1_000 * sumOf(returning, ({ bytes }) => bytes)) / this.#plan.bytesPerSecond;
   }
 
   #holderOf(key: string): NodeInstance | undefined {

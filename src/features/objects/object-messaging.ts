@@ -58,11 +58,7 @@ export class ObjectMessaging {
     const { message: limit, self } = this.#parts.core;
     const { key, object: type } = checkAddress(to, "to");
     checkFrom(self, options?.from);
-    const {
-      args = [],
-      call: method,
-      id,
-    } = checkMessage(Value.encode(message, limit, "message").get(), MESSAGE_KEYS, "an object");
+    const { args = [], call: method, id } = checkMessage(message, MESSAGE_KEYS, "an object");
     return { type, key, method, id, args: Value.encode(args, limit, "message.args") };
   }
 }

@@ -53,5 +53,5 @@ export function checkMessage(message: unknown, keys: ReadonlySet<string>, receiv
     throw new InvalidArgumentError("message.args", args, "an array");
   checkText(call, "message.call");
   if (id !== undefined) checkText(id, "message.id");
-  return message as ObjectMessage;
+  return { args, call, id } as ObjectMessage;
 }

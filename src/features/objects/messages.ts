@@ -40,6 +40,8 @@ export type CallRequest = readonly [
   sequence?: readonly [name: string, failed: CallSequence["failed"]] | undefined,
   /** Only for a one-way message: its number, which grows with each that its node sends. Nodes up to 0.5.0 ignore it. */
   sendSerial?: number | undefined,
+  /** Only with `sendSerial`: what is left of the sender's `limits.callMs` since the message was sent. */
+  dueInMs?: number | undefined,
 ];
 
 /**

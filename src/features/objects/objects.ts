@@ -272,16 +272,29 @@ export class Objects {
     return call.promise;
   }
 
-  /** Sends a one-way message. It travels as a call, because replies keep the order across moves. */
+  /**
+   * Sends a one-way message. It travels as a call, because replies keep the order across moves.
+   *
+   * @param shard given by a host that passes on an adopted message
+   */
   send(to: Pick<CallSettings, "id" | "key" | "method" | "type">, args: Value, shard?: number): void {
     const { id, key, method, type } = to;
     const cluster = this.#cluster;
     // A backlog that never expires must leave room for calls.
     const hasRoom = cluster.hasAmpleRoom();
     const timeoutMs = hasRoom ? FOREVER_MS : cluster.callMs;
-    const answer = this.sends.isClosed
-      ? Promise.reject(new BusClosedError())
-      : this.call({ type, key, method, id, signal: undefined, timeoutMs, sends: this.sends }, args, shard);
+    const { sends } = this;
+    const settings = {
+      type,
+      key,
+      method,
+      id,
+      signal: undefined,
+      timeoutMs,
+      sends,
+      isAdopted: shard !== undefined,
+    };
+    const answer = sends.isClosed ? Promise.reject(new BusClosedError()) : this.call(settings, args, shard);
     // Leaving hosts wait for the messages that their `onStop` may have sent.
     for (const host of this.#hosts.values()) host.onSend(answer);
     answer.catch((error: unknown) => {

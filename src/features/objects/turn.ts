@@ -21,6 +21,8 @@ export interface Turn {
   readonly bytes?: number;
   /** True for a one-way message. Those from nodes of 0.5.0 look like calls. */
   readonly isSend?: boolean;
+  /** For a one-way message: from when the calls of `onStop` hooks may overtake it, on the monotonic clock. */
+  readonly overdueAtMs?: number | undefined;
   /** Set for a one-way message without a timeout: how long it would wait as a call. */
   readonly renewalMs?: number | undefined;
   /** True while the call must not start, because its store is probably too slow for it. */

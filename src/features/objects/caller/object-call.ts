@@ -59,6 +59,8 @@ export interface CallSettings {
   readonly isForOnStop?: boolean | undefined;
   /** Given if the call carries a one-way message. */
   readonly sends?: OpenSends;
+  /** True if a host passes that message on, because its sender has stopped. */
+  readonly isAdopted?: boolean;
 }
 
 /** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
@@ -173,8 +175,12 @@ export class ObjectCall implements RoutedCall {
     const { callMs, drainDeadline } = this.#cluster;
     // That host still serves draining nodes for their `onStop` hooks, so the backlog would return ahead of the hooks' calls.
     const expires = hasEndedBacklog(owner) && drainDeadline.isSet;
-    const timeoutMs = this.remainingMs() - (expires ? this.#settings.timeoutMs - callMs : 0);
-    if (timeoutMs >= 1) return this.#settings.sends?.transmit(this.#send, owner, queueId, request, timeoutMs);
+    const remainingMs = this.remainingMs();
+    const leftMs = remainingMs - (this.#settings.timeoutMs - callMs);
+    const timeoutMs = expires ? leftMs : remainingMs;
+    const dueInMs = this.#settings.isAdopted === true ? 0 : Math.max(0, Math.ceil(leftMs));
+    if (timeoutMs >= 1)
+      return this.#settings.sends?.transmit(this.#send, owner, queueId, request, timeoutMs, dueInMs);
     const error = this.#timeout(` ${BACKLOG_ENDED}`);
     this.fail(error, "none");
     return Promise.reject(error);

@@ -62,18 +62,19 @@ export class OpenSends {
     this.#open.remove(send);
   }
 
-  /** Sends a message to a host. @param fields a `CallRequest` without its last element */
+  /** Sends a message to a host. @param fields a `CallRequest` without its last two elements */
   transmit(
     send: OpenSend,
     host: HostView,
     queueId: number,
     fields: unknown[],
     timeoutMs: number,
+    dueInMs: number,
   ): Promise<unknown> {
     const { callMs, clock, id } = this.#cluster;
     const serial = ++this.#serial;
     const canAsk = holdsSends(host);
-    fields.push(serial);
+    fields.push(serial, dueInMs);
     send.attempt = undefined;
     try {
       const request = this.#cluster.callForSend(

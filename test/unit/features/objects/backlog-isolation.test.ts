@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type ClusterNode, defineObject, type ObjectStore } from "../../../../src/index.ts";
+import { type ClusterNode, defineObject, type ObjectStore, startNode } from "../../../../src/index.ts";
 import { type Simulation, simulate } from "../../../../src/testing.ts";
 
 type Nodes = [ClusterNode, ClusterNode, ClusterNode];
@@ -208,7 +208,7 @@ describe.each(["self", "node"])("an onStop's call through %s.object", (by) => {
 
   test("G2: waits for a backlog that ends within its timeout", () =>
     run(async (sim, [, b]) => {
-      expect(await drainBehind(sim, 20, (host) => host(b))).toBe(20);
+      expect(await drainBehind(sim, 25, (host) => host(b))).toBe(25);
     }));
 
   test("overtakes a long backlog on a host that stays", () =>
@@ -225,6 +225,79 @@ describe.each(["self", "node"])("an onStop's call through %s.object", (by) => {
       expect(before).toBeLessThan(100);
     }));
 });
+
+test.each([
+  ["the hook's node", ["flush", "last", "closed"]],
+  ["another node", ["closed", "flush", "last"]],
+])("G2: an onStop's send keeps its place among those of its node, behind a backlog from %s", (from, order) =>
+  run(async (_, [a, b, c]) => {
+    const seen: string[] = [];
+    const add = (_self: unknown, text: string) => sleep(200).then(() => text && seen.push(text));
+    const Log = defineObject("log", { state: () => 0, calls: { add } });
+    const send = (node: ClusterNode, text: string) =>
+      node.send({ object: "log", key: "a" }, { call: "add", args: [text] });
+    const Document = defineDocument(() => {
+      send(a, "closed");
+      return a.object(Log, "a").add("flush");
+    });
+    a.host(Document);
+    b.host(Log);
+    await a.object(Document, "a").edit();
+    await sleep(1_000);
+    for (const text of [...Array(50).fill(""), "last"]) send(from === "another node" ? c : a, text);
+    await sleep(100);
+    await a.drain();
+    await sleep(10_000);
+    expect(seen).toEqual(order);
+  }),
+);
+
+test.each([
+  ["the sender's limits.callMs is longer than the host's", 60_000, Array<number>(100).fill(100)],
+  ["a slow method is ahead of a quick one", 5_000, [2_100, 2_100, 500, 1]],
+])("G2: an onStop's call stays behind its node's sends if %s", (_, callMs, durations) =>
+  run(async () => {
+    let total: number | undefined;
+    const Cart = defineObject("cart", {
+      state: () => 0,
+      calls: {
+        add: (self, ms: number) => sleep(ms).then(() => self.state++),
+        checkout: (self) => self.state,
+      },
+    });
+    await using sender = await startNode({ cluster: "shop", limits: { callMs } });
+    await using b = await startNode({ cluster: "shop" });
+    const Session = defineObject("session", {
+      state: () => 0,
+      calls: { close: (self) => self.end() },
+      async onStop(self) {
+        total = await self.object(Cart, "a").checkout();
+      },
+    });
+    b.host(Cart);
+    sender.host(Session);
+    await sleep(1_000);
+    for (const ms of durations) sender.send({ object: "cart", key: "a" }, { call: "add", args: [ms] });
+    await sleep(durations.length > 10 ? 1_000 : 0);
+    await sender.object(Session, "a").close();
+    await sleep(11_000);
+    expect(total).toBe(durations.length);
+  }),
+);
+
+test("an onStop's call overtakes the backlog of a sender that has left", () =>
+  run(async (_, [a, b, c]) => {
+    let reports = 0;
+    const report = () =>
+      a.call({ object: "mail", key: "a" }, { call: "deliver" }, { timeoutMs: 1_000 }).then(() => reports++);
+    const Document = defineDocument(report);
+    a.host(Document);
+    await a.object(Document, "a").edit();
+    await queueMail(b, 100, () => sleep(200), c);
+    await c.drain();
+    await a.drain();
+    expect(reports).toBe(1);
+  }));
 
 test("an onStop's call is not shed behind a backlog in which other calls time out", () =>
   run(async (_, [a, b, c]) => {

@@ -43,7 +43,7 @@ const LAST_SAVE_MS = 10_000;
 export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGraphNode, Runnable {
   readonly id: ObjectId;
   readonly token: bigint | undefined;
-  /** Queued calls and hooks, oldest first. */
+  /** Queued calls and hooks, the next one first. */
   readonly turns: Turn[] = [];
   backlog: TurnBacklog | undefined;
   queued = false;

@@ -118,8 +118,7 @@ export class Departure {
     // Of two hosts that leave together, at least one sees that of the other after a round trip. So they cannot both rely on the
     // other to take over. By then, the messages that were sent before the drain have arrived too.
     if (!this.#membership.isLastHost || this.#host.cluster.hasOtherNodes()) await this.notifyPeers();
-    await this.#serveCallers();
-    await this.#stopObjects();
+    await this.#stopObjects(await this.#serveCallers());
     this.#stopsSinceMs = this.#elapsedMs;
   }
 
@@ -215,8 +214,12 @@ export class Departure {
     }
   }
 
-  /** As a last host, serves all calls while the handlers and singletons of draining nodes, and their one-way messages, finish. */
-  async #serveCallers(): Promise<void> {
+  /**
+   * As a last host, serves all calls while the handlers and singletons of draining nodes, and their one-way messages, finish.
+   *
+   * @returns true if some of those messages have not begun
+   */
+  async #serveCallers(): Promise<boolean> {
     const { cluster, sends } = this.#host;
     const mayDrainToo = ({ isAble, isRemote, leaving }: Peer): boolean =>
       isRemote && isAble && leaving === undefined;
@@ -254,9 +257,11 @@ export class Departure {
       this.publishStage();
       await pause(cluster.clock, POLL_MS);
     }
+    const { hasBacklog } = sends;
     sends.unmark();
     this.#hasEndedBacklog = isTimeForOnStop;
     this.publishStage();
+    return hasBacklog;
   }
 
   /** The shortest deadline of all last hosts counts, because a hook may call any of them. */
@@ -269,12 +274,15 @@ export class Departure {
   }
 
   /** As a last host, stops all objects in rounds, until no `onStop` on any leaving host can start one again. */
-  async #stopObjects(): Promise<void> {
-    const { clock, drainDeadline } = this.#host.cluster;
+  async #stopObjects(hasBacklog: boolean): Promise<void> {
+    const { cluster, owned, table } = this.#host;
+    const { clock, drainDeadline } = cluster;
     // A handler may have used up the wait for callers on a call that ends only when its signal aborts, so allow a minimum.
     const finishMs = Math.max(STOP_PAUSE_MS, FINISH_MS - this.#elapsedMs);
     const last = { rounds: 0, isRunning: false };
     this.#finalStop = last;
+    // Otherwise those messages would keep their objects loading, and each shard in turn would wait for its store.
+    if (hasBacklog && this.#membership.isLastHost) for (const shard of owned) table.refuseQueued(shard);
     let wasQuiet = false;
     while (
       this.#membership.isLastHost &&

@@ -348,6 +348,38 @@ test("close() of a last host gives up on sends whose store keeps failing", () =>
     expect(b.stats().discarded?.receiverEnded).toBe(5);
   }));
 
+test(
+  "close() of a last host does not wait for a silent store once more in each shard",
+  { tags: "slow" },
+  () =>
+    run(async (sim, [a, b]) => {
+      const Item = defineObject("item", { state: () => 0, calls: { add: () => {} } });
+      const host = a.host(Item, { store: sim.objects });
+      await sleep(1_000);
+      sim.objects.stall();
+      for (let key = 0; key < 1_000; key += 1) b.send({ object: "item", key: `${key}` }, { call: "add" });
+      await sleep(100);
+      expect(await Promise.race([host.close().then(() => "closed"), sleep(55_000)])).toBe("closed");
+    }),
+);
+
+test("an object that moves saves its sends after a store outage of 9 s", () =>
+  run(async (sim, [a, b, c]) => {
+    const keys = [..."abcdefghijklmnopqrst"];
+    const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
+    const addToAll = () => Promise.all(keys.map((key) => c.object(Counter, key).add()));
+    for (const node of [a, b]) node.host(Counter, { store: sim.objects });
+    await sleep(1_000);
+    await addToAll();
+    sim.objects.refuse();
+    setTimeout(() => sim.heal(), 9_000);
+    for (const key of keys) c.send({ object: "counter", key }, { call: "add" });
+    await sleep(100);
+    await a.drain();
+    await sleep(10_000);
+    expect(await addToAll()).toEqual(keys.map(() => 3));
+  }));
+
 test("sends outlast a slow onStart of nearly maxObjects objects", () =>
   run(async (_, [a]) => {
     let handled = 0;

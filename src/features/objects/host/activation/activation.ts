@@ -306,6 +306,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       const deletion = this.state.deleteIfUnused(this.id.key);
       if (deletion !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, deletion);
     }
+    this.saver.hurry();
     if (!this.saver.isSaved && !this.saver.isClosed)
       await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
     if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);

@@ -1,4 +1,5 @@
 import type { Outcome } from "../../../../kernel/errors/errors.ts";
+import type { BackoffRange } from "../../../../kernel/random.ts";
 import { shareSpans, type WorkSpan } from "../../../../kernel/telemetry/span-context.ts";
 import { type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { Span } from "../../../../runtime/telemetry/tracer.ts";
@@ -15,6 +16,8 @@ import { type Save, SaveTracker } from "./save-tracker.ts";
 
 /** Retry backoff for failed saves. */
 const RETRY_MS = { first: 50, last: 5_000 } as const;
+/** An object that stops has little time left, and a longer pause could skip the store's return. */
+const LAST_RETRY_MS = { first: 50, last: 500 } as const;
 
 type SaveResult = "saved" | "superseded";
 
@@ -51,6 +54,9 @@ export class Saver {
   #isEnded = false;
   #isSaving = false;
   #isRetrying = false;
+  #retryMs: BackoffRange = RETRY_MS;
+  /** Ends the pause before a retry. */
+  #backoff: AbortController | undefined;
   /** The `onRetry` callbacks of pending `allSaved` calls. */
   #retryListeners: Set<() => void> | undefined;
   /** The first attempt of a save while it is queued. It includes all changes made until it is sent. */
@@ -154,6 +160,12 @@ export class Saver {
       this.change(undefined);
   }
 
+  /** Retries a failed save at once, and often from now on, because the object stops. */
+  hurry(): void {
+    this.#retryMs = LAST_RETRY_MS;
+    this.#backoff?.abort();
+  }
+
   /** Stops saving, and fails all waiters. */
   end(): void {
     this.#isEnded = true;
@@ -251,7 +263,9 @@ export class Saver {
       if (this.#isEnded) return undefined;
       if (attempt.late !== undefined) timeouts += 1;
       late.expect(attempt);
-      await late.pause(clock, client.backoffMs(RETRY_MS, failures));
+      this.#backoff = new AbortController();
+      await late.pause(clock, client.backoffMs(this.#retryMs, failures), this.#backoff.signal);
+      this.#backoff = undefined;
       if (this.#isEnded) return undefined;
       attempt = late.reply ?? (await late.race(client.saves.submit(job)));
     }

@@ -17,8 +17,8 @@ export class LateReply<T> {
     });
   }
 
-  async pause(clock: Clock, ms: number): Promise<void> {
-    if (this.reply === undefined) await this.race(pause(clock, ms));
+  async pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+    if (this.reply === undefined) await this.race(pause(clock, ms, signal));
   }
 
   /** The result of the work, or the late reply if that comes first. */

@@ -40,6 +40,7 @@ export interface ObjectTableHost extends ActivationHost<Activation> {
   tokenOf(shard: number): bigint | undefined;
   readonly type: string;
   readonly maxObjects: number;
+  readonly isLastHostLeaving?: boolean;
   /** True if the store has never answered this host, and another host can serve. */
   readonly storeProbe: StoreProbe | undefined;
 }

@@ -285,6 +285,78 @@ test.each([
   }),
 );
 
+describe("G2: an onStop's call stays behind its node's recent sends", () => {
+  function defineShop(node: ClusterNode) {
+    const totals: number[] = [];
+    const Cart = defineObject("cart", {
+      state: () => 0,
+      calls: {
+        add: (self, amount: number) => sleep(100).then(() => (self.state += amount)),
+        checkout: (self) => self.state,
+      },
+    });
+    const define = (by: string) =>
+      defineObject("session", {
+        state: () => 0,
+        calls: { close: (self) => self.end() },
+        onStop: async (self) =>
+          void totals.push(await (by === "self" ? self : node).object(Cart, "a").checkout()),
+      });
+    const add = (sender: ClusterNode, count: number, amount: number) => {
+      for (let sent = 0; sent < count; sent += 1)
+        sender.send({ object: "cart", key: "a" }, { call: "add", args: [amount] });
+    };
+    const close = (by: string) => {
+      const Session = define(by);
+      node.host(Session);
+      return node.object(Session, "a").close();
+    };
+    return { Cart, add, close, totals };
+  }
+
+  test.each(["self", "node"])("through %s.object, while a last host serves a handler", (by) =>
+    run(async (_, [a]) => {
+      const { Cart, add, close, totals } = defineShop(a);
+      a.host(Cart);
+      await sleep(1_000);
+      add(a, 25, 1);
+      await close(by);
+      a.send(
+        a.spawn(() => sleep(4_000)),
+        "work",
+      );
+      await a.drain();
+      expect(totals).toEqual([25]);
+    }),
+  );
+
+  test("through node.object, while the only host is replaced", () =>
+    run(async (sim, [a, b, c]) => {
+      const { Cart, add, close, totals } = defineShop(a);
+      b.host(Cart, { store: sim.objects });
+      await sleep(1_000);
+      add(a, 25, 1);
+      await close("node");
+      setTimeout(() => c.host(Cart, { store: sim.objects }), 1_500);
+      await b.drain();
+      await sleep(5_000);
+      expect(totals).toEqual([25]);
+    }));
+
+  test("behind the backlog of a sender that has left", () =>
+    run(async (_, [a, b, c]) => {
+      const { Cart, add, close, totals } = defineShop(a);
+      b.host(Cart);
+      await sleep(1_000);
+      add(c, 100, 0);
+      await c.drain();
+      add(a, 3, 1);
+      await close("self");
+      await sleep(1_000);
+      expect(totals).toEqual([3]);
+    }));
+});
+
 test("an onStop's call overtakes the backlog of a sender that has left", () =>
   run(async (_, [a, b, c]) => {
     let reports = 0;

@@ -18,8 +18,8 @@ export interface ActivationHost<Activation> {
   readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
-  /** True while the host leaves, and no other can take its place. */
-  readonly isLastHostLeaving?: boolean;
+  /** True while a last host leaves, and the handlers and singletons of draining nodes have finished. */
+  readonly staysForBacklog?: boolean;
   /** Spawns the process that represents an activation and exits with it. */
   spawn(): Process;
   /** Returns a handle through which a local object calls another object. */

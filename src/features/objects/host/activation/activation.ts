@@ -279,6 +279,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     const isStored = this.store !== undefined;
     this.#phase = "stopping";
     this.account.markStopping();
+    this.saver.hurry();
     this.alarm.stop();
     if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnFinished());
     if (this.#running !== undefined) {
@@ -306,7 +307,6 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       const deletion = this.state.deleteIfUnused(this.id.key);
       if (deletion !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, deletion);
     }
-    this.saver.hurry();
     if (!this.saver.isSaved && !this.saver.isClosed)
       await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
     if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);
@@ -350,7 +350,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       if (!budget.take()) return true;
       const turn = this.#mustStart()
         ? deferredStartTurn(this, this.state.definition)
-        : nextTurn(this, this.#host.cluster, this.#host.isLastHostLeaving);
+        : nextTurn(this, this.#host.cluster, this.#host.staysForBacklog);
       if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
     }
     return false;

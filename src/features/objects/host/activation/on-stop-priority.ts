@@ -1,19 +1,32 @@
+import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import { monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { BlockedCall } from "../../../../runtime/callbacks/callbacks.ts";
 import type { Cluster } from "../../cluster.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 
-/** How long a hook's message keeps its place on a last host that leaves, where the drain's deadline may be near. */
+/** How long a hook's message keeps its place on a host that stays only for its backlog. The drain's deadline may be near. */
 const LEAVING_WAIT_MS = 1_000;
 
+/** For one sending node: the last positions in the queue that move ahead, by rank. */
+interface Moves {
+  /** Its hooks' calls, which overtake its other messages. */
+  calls: number;
+  /** All its messages up to a hook's call, in order. */
+  untilCall: number;
+  /** The same up to a hook's send, because the end of a last host's backlog may be dropped. */
+  untilSend: number;
+  hasBacklog: boolean;
+  hasOverdue: boolean;
+}
+
 /**
- * Lets the calls that an `onStop` waits for overtake overdue sends in one object's queue, because a hook cannot try again later.
- * Up to 0.5.0 those sends were dropped, so no program relies on that order.
+ * Lets the calls that an `onStop` waits for overtake a backlog of sends in one object's queue, because a hook cannot try again later.
+ * It does so only where 0.5.0 dropped or refused sends, so that programs which lost nothing there keep their order.
  */
 export class OnStopPriority {
   readonly #cluster: Cluster;
   readonly #turns: Turn[];
-  /** Describe the hooks' messages that have not moved ahead. They save scans of the queue, which the messages may have left. */
+  /** Describe the hooks' messages that may yet move ahead. They save scans of the queue, which the messages may have left. */
   #arrivedAtMs = Number.POSITIVE_INFINITY;
   #hasCall = false;
 
@@ -29,46 +42,58 @@ export class OnStopPriority {
   }
 
   /** Called before the first turn of the queue starts. */
-  reorder(isLastHostLeaving: boolean): void {
-    if (!this.#isDue(isLastHostLeaving)) return;
+  reorder(staysForBacklog: boolean): void {
     const turns = this.#turns;
-    const waiting = new Set(turns.filter((turn) => isForOnStop(turn) && turn.isAwaited()));
-    this.#clear();
-    for (const turn of waiting) this.add(turn);
-    if (!this.#isDue(isLastHostLeaving)) return;
-    this.#clear();
-    const urgent = urgentAmong(turns, waiting);
-    // The end of a last host's backlog may be dropped, so a hook's send moves ahead too, with the other messages of its node.
-    const nodes = new Set(isLastHostLeaving ? Array.from(waiting, nodeOf) : []);
-    const rankOf = (turn: Turn): number => (urgent.has(turn) ? 0 : nodes.has(nodeOf(turn)) ? 1 : 2);
-    turns.sort((one, other) => rankOf(one) - rankOf(other));
-  }
-
-  #isDue(isLastHostLeaving: boolean): boolean {
-    const { caller, overdueAtMs } = this.#turns[0] ?? {};
-    if (overdueAtMs === undefined) return false;
+    const [first] = turns;
+    if (first?.isSend !== true) return;
     const nowMs = monotonicNow(this.#cluster.clock);
-    if (isLastHostLeaving && nowMs >= this.#arrivedAtMs + LEAVING_WAIT_MS) return true;
-    return this.#hasCall && (nowMs >= overdueAtMs || !this.#cluster.isUp(caller?.node ?? this.#cluster.id));
-  }
-
-  #clear(): void {
+    const isUrgent = (): boolean => staysForBacklog && nowMs >= this.#arrivedAtMs + LEAVING_WAIT_MS;
+    const isDue = (): boolean => isUrgent() || (this.#hasCall && this.#isOverdue(first, nowMs));
+    if (!isDue()) return;
     this.#arrivedAtMs = Number.POSITIVE_INFINITY;
     this.#hasCall = false;
+    for (const turn of turns) if (isOfHook(turn)) this.add(turn);
+    if (!isDue()) return;
+    const byNode = this.#plan(isUrgent(), nowMs);
+    if (isUrgent()) this.#arrivedAtMs = Number.POSITIVE_INFINITY;
+    const ranks: [Turn[], Turn[], Turn[], Turn[]] = [[], [], [], []];
+    for (const [index, turn] of turns.splice(0).entries())
+      ranks[rankOf(turn, index, turn.caller && byNode.get(turn.caller.node))].push(turn);
+    for (const turn of ranks.flat()) turns.push(turn);
+  }
+
+  #plan(isUrgent: boolean, nowMs: number): ReadonlyMap<BlockedCall["node"], Moves> {
+    const byNode = new Map<BlockedCall["node"], Moves>();
+    for (const [index, turn] of this.#turns.entries()) {
+      if (turn.caller === undefined) continue;
+      const moves = getOrCreate(byNode, turn.caller.node, noMoves);
+      if (turn.isSend === true) moves.hasOverdue ||= this.#isOverdue(turn, nowMs);
+      if (!isOfHook(turn)) moves.hasBacklog ||= turn.isSend === true;
+      else if (turn.isSend === true) moves.untilSend = isUrgent ? index : -1;
+      // A host that stops its objects serves calls through `self.object` ahead of the sends that it refuses.
+      else if (moves.hasOverdue || (isUrgent && moves.hasBacklog && turn.chain.length > 0))
+        moves.calls = index;
+      else moves.untilCall = index;
+    }
+    return byNode;
+  }
+
+  #isOverdue({ caller, overdueAtMs = Number.POSITIVE_INFINITY }: Turn, nowMs: number): boolean {
+    return nowMs >= overdueAtMs || !this.#cluster.isUp(caller?.node ?? this.#cluster.id);
   }
 }
 
-/** Returns the hooks' calls, and those of their sends that would overtake no message from the same node. */
-function urgentAmong(turns: readonly Turn[], ofHooks: ReadonlySet<Turn>): ReadonlySet<Turn> {
-  const urgent = new Set<Turn>();
-  const overtaken = new Set<BlockedCall["node"]>();
-  for (const turn of turns) {
-    if (ofHooks.has(turn) && (turn.isSend !== true || !overtaken.has(nodeOf(turn)))) urgent.add(turn);
-    else if (turn.caller !== undefined) overtaken.add(nodeOf(turn));
-  }
-  return urgent;
+function isOfHook(turn: Turn): boolean {
+  return isForOnStop(turn) && turn.isAwaited();
 }
 
-function nodeOf({ caller }: Turn): BlockedCall["node"] {
-  return caller?.node;
+function noMoves(): Moves {
+  return { calls: -1, untilCall: -1, untilSend: -1, hasBacklog: false, hasOverdue: false };
+}
+
+function rankOf(turn: Turn, index: number, moves: Moves | undefined): 0 | 1 | 2 | 3 {
+  if (moves === undefined) return 3;
+  if (index <= moves.calls && turn.isSend !== true && isOfHook(turn)) return 0;
+  if (index <= moves.untilCall) return 1;
+  return index <= moves.untilSend ? 2 : 3;
 }

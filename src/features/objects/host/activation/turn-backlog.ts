@@ -38,9 +38,9 @@ export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostR
 export function nextTurn(
   { backlog, turns }: TurnQueue,
   { runQueue }: Cluster,
-  isLastHostLeaving = false,
+  staysForBacklog = false,
 ): Turn | undefined {
-  backlog?.onStopPriority?.reorder(isLastHostLeaving);
+  backlog?.onStopPriority?.reorder(staysForBacklog);
   const turn = turns.shift() as Turn;
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
   if (turn.caller === undefined) return mayBegin ? turn : undefined;

@@ -56,8 +56,8 @@ interface Peer extends HostMeta {
  * nowhere. So hosts that nobody can replace serve on until no leaving host, of any type on any node, has work left that may call them.
  */
 export class Departure {
-  /** As of the last published stage, because each turn of an object reads it. */
-  isLastHost = false;
+  /** See `ActivationHost`. It is as old as the last poll, because each turn of an object reads it. */
+  staysForBacklog = false;
   readonly #host: DepartureHost;
   readonly #membership: HostMembership;
   readonly #pid: Pid;
@@ -144,7 +144,6 @@ export class Departure {
   publishStage(): void {
     const { hasBacklog, hasMarked } = this.#host.sends;
     const { isLastHost } = this.#membership;
-    this.isLastHost = isLastHost;
     const drainMs = isLastHost && Number.isFinite(this.#drainMs) ? this.#drainMs : undefined;
     if (hasMarked) this.#membership.setSends(hasBacklog ? "queued" : "running", drainMs);
     else this.#membership.setSends(this.hasEndedBacklog ? "ended" : undefined, drainMs);
@@ -210,6 +209,8 @@ export class Departure {
   async #publishStages(exited: AbortSignal): Promise<void> {
     while (!exited.aborted) {
       this.publishStage();
+      this.staysForBacklog =
+        this.#membership.isLastHost && this.#stage !== "working" && !this.#isAnyPeer("working");
       await pause(this.#host.cluster.clock, POLL_MS, exited);
     }
   }

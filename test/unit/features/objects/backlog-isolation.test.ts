@@ -371,6 +371,59 @@ test("an onStop's call overtakes the backlog of a sender that has left", () =>
     expect(reports).toBe(1);
   }));
 
+test("a moving object's onStop can send to a last host whose backlog outlasts the drain", () =>
+  run(async (sim, [a, b, c]) => {
+    let moving = 0;
+    let reports = 0;
+    const calls = { deliver: () => sleep(200), report: () => reports++ };
+    const Document = defineDocument(async () => {
+      moving += 1;
+      a.send({ object: "mail", key: "a" }, { call: "report" });
+    });
+    a.host(defineObject("mail", { state: () => 0, calls }));
+    for (const node of [a, b]) node.host(Document, { store: sim.objects });
+    await sleep(1_000);
+    for (let key = 0; key < 10; key += 1) await a.object(Document, `${key}`).edit();
+    for (let sent = 0; sent < 200; sent += 1) c.send({ object: "mail", key: "a" }, { call: "deliver" });
+    await sleep(100);
+    await a.drain();
+    expect(moving).toBeGreaterThan(0);
+    expect(reports).toBe(moving);
+  }));
+
+test.each([
+  ["stays behind", "has", 10, 50],
+  ["overtakes", "is short of", 780_000, 25],
+])("the call of an object's timer %s overdue sends if its node %s memory", (_, __, bytes, before) =>
+  run(
+    async (sim, [a, b]) => {
+      let seen: number | undefined;
+      const Log = defineObject("log", {
+        state: () => 0,
+        calls: { add: (self) => sleep(200).then(() => self.state++), count: (self) => self.state },
+      });
+      const Session = defineObject("session", {
+        state: () => "x".repeat(bytes),
+        calls: {
+          open(self) {
+            const log = self.object(Log, "a", { timeoutMs: 20_000 });
+            setTimeout(() => log.count().then((count) => (seen = count)), 1_000);
+          },
+        },
+        onStop() {},
+      });
+      b.host(Log);
+      a.host(Session, { store: sim.objects });
+      await sleep(1_000);
+      await a.object(Session, "a").open();
+      for (let sent = 0; sent < 50; sent += 1) a.send({ object: "log", key: "a" }, { call: "add" });
+      await sleep(11_000);
+      expect(seen).toBe(before);
+    },
+    { objectBytes: 1_000_000 },
+  ),
+);
+
 test("an onStop's call is not shed behind a backlog in which other calls time out", () =>
   run(async (_, [a, b, c]) => {
     let reports = 0;

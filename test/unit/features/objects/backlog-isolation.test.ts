@@ -558,3 +558,70 @@ test.each([
     { inboundBytes: 2_000_000 },
   ),
 );
+
+test.each([
+  ["drain", 3_500],
+  ["drain", 4_500],
+  ["close", 7_000],
+])("a last host's %s finishes steps of %i ms that send the next step, and runs onStop", (how, ms) =>
+  run(async (_, [node]) => {
+    let [begun, saved] = [0, 0];
+    const next = () => node.send({ object: "importer", key: "a" }, { call: "step" });
+    const Importer = defineObject("importer", {
+      state: () => saved,
+      calls: {
+        async step(self) {
+          begun += 1;
+          await sleep(ms);
+          self.state += 1;
+          self.after(next);
+        },
+      },
+      onStop(self) {
+        saved = self.state;
+      },
+    });
+    const host = node.host(Importer);
+    await sleep(1_000);
+    next();
+    await sleep(4 * ms - 9_500);
+    await (how === "drain" ? node.drain() : host.close());
+    expect(begun).toBeGreaterThan(4);
+    expect(saved).toBe(begun);
+  }),
+);
+
+test("without onStop, a call on a last host gets 10 s after another object's backlog", () =>
+  run(async (_, [a, b]) => {
+    await queueMail(a, 40, () => sleep(200));
+    const calls = { build: () => sleep(15_000).then(() => "built") };
+    const Report = defineObject("report", { state: () => 0, calls });
+    a.host(Report);
+    const report = b.object(Report, "a", { timeoutMs: 60_000 }).build();
+    await sleep(500);
+    expect(await Promise.all([report, a.drain()])).toEqual(["built", undefined]);
+  }));
+
+test.each([
+  [20, "call", 0],
+  [50, "nothing", 0],
+  [50, "call", 1],
+  [50, "send", 1],
+])("%i sends of 200 ms, then %s: the host logs %i warnings of overload", async (count, then, expected) => {
+  const warnings: object[] = [];
+  const warn = (fields: object, text: string) => text.includes("overloaded") && warnings.push(fields);
+  await simulate({
+    seeds: 1,
+    options: { logger: { debug() {}, info() {}, warn, error() {} } },
+    async workload(sim) {
+      const [a, b] = [...sim.nodes] as Nodes;
+      await queueMail(a, count, () => sleep(200), b);
+      const [to, message] = [{ object: "mail", key: "a" }, { call: "deliver" }];
+      if (then === "call") b.call(to, message).catch(() => undefined);
+      await sleep(6_000);
+      if (then === "send") b.send(to, message);
+      await sleep(6_000);
+      expect(warnings).toMatchObject(Array(expected).fill({ object: "mail", key: "a" }));
+    },
+  });
+});

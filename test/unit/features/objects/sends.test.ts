@@ -193,7 +193,10 @@ test("unrelated calls succeed while sends overload an object twofold", async () 
     expect(600 - accounted()).toBeLessThan(150);
     await sim.eventually(() => accounted() >= 600, { withinMs: 60_000 });
   });
-  expect(warnings[0]).toMatchObject({ reason: "limit" });
+  expect(warnings.slice(0, 2)).toMatchObject([
+    { message: expect.stringContaining("overloaded") },
+    { reason: "limit" },
+  ]);
 });
 
 test.each([1, 2])("objects that send to each other for ever let %i hosts drain", async (hosts) => {

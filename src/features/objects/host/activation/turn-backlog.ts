@@ -5,6 +5,7 @@ import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 import { OnStopPriority } from "./on-stop-priority.ts";
+import { SEND_BACKLOG } from "./warnings.ts";
 
 /** Sends do not expire, so those that wait for long must leave memory for other objects. Returns a refusal if they would not. */
 export function refusalOfLateSends({ inboundBytes }: Cluster): HostReply | undefined {
@@ -22,15 +23,13 @@ interface TurnQueue {
   readonly isQuiet: boolean;
   readonly saver: { readonly waiting: number };
   backlog: TurnBacklog | undefined;
+  warn(message: string, error: unknown): void;
 }
 
 /** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
 export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostReply | undefined {
   const saving = queue.saver.waiting;
-  if (!queue.isQuiet || saving >= cluster.mailbox)
-    queue.backlog ??= new TurnBacklog(cluster, queue.turns, () => {
-      queue.backlog = undefined;
-    });
+  if (!queue.isQuiet || saving >= cluster.mailbox) queue.backlog ??= new TurnBacklog(cluster, queue);
   return queue.backlog?.refusalOf(call, saving);
 }
 
@@ -58,18 +57,18 @@ export class TurnBacklog {
   readonly #now: () => number;
   /** The object's call queue. Other code removes entries from it too. */
   readonly #turns: Turn[];
-  readonly #onUnused: () => void;
+  readonly #queue: TurnQueue;
   readonly #shedder = new LoadShedder();
   /** Total size of the queued calls. Valid only while the queue has `#counted` entries. */
   #bytes = 0;
   #counted = 0;
   #isUsed = true;
 
-  constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
+  constructor(cluster: Cluster, queue: TurnQueue) {
     this.#cluster = cluster;
     this.#now = () => monotonicNow(cluster.clock);
-    this.#turns = turns;
-    this.#onUnused = onUnused;
+    this.#turns = queue.turns;
+    this.#queue = queue;
     this.#sweepLater();
   }
 
@@ -120,9 +119,25 @@ export class TurnBacklog {
     const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
     if (isFull) return [FULL, "mailboxBytes", mailboxBytes.bytes];
     if (renewalMs === undefined) return undefined;
-    const oldest = turns.find(({ caller }) => caller !== undefined)?.caller;
-    const waitedMs = oldest === undefined ? 0 : oldest.timeoutMs - (oldest.expiresAtMs - this.#now());
+    const waitedMs = this.#waitedMs(turns.find(({ caller }) => caller !== undefined));
     return waitedMs > renewalMs ? refusalOfLateSends(this.#cluster) : undefined;
+  }
+
+  #waitedMs(turn: Turn | undefined): number {
+    const caller = turn?.caller;
+    return caller === undefined ? 0 : caller.timeoutMs - (caller.expiresAtMs - this.#now());
+  }
+
+  /** Sends do not expire, so load shedding neither refuses nor reports them. */
+  #warnOfLateSends(): void {
+    const waitedMs = Math.floor(this.#waitedMs(this.#turns.find(({ isSend }) => isSend)));
+    if (waitedMs < this.#cluster.callMs) return;
+    // A burst that has ended and delays no call is harmless.
+    if (!this.#isUsed && this.#turns.every(({ caller, isSend }) => isSend || caller === undefined)) return;
+    this.#queue.warn(
+      SEND_BACKLOG,
+      `The oldest has waited ${waitedMs} ms in a queue of ${this.#turns.length}.`,
+    );
   }
 
   #count({ bytes = 0 }: Turn, sign: 1 | -1): void {
@@ -150,6 +165,7 @@ export class TurnBacklog {
 
   #sweepLater(): void {
     const sweep = (): void => {
+      this.#warnOfLateSends();
       this.#removeExpired();
       if (
         this.#turns.some(({ caller }) => caller !== undefined) ||
@@ -157,7 +173,7 @@ export class TurnBacklog {
         this.#shedder.isOverloadedAt(this.#now())
       )
         this.#sweepLater();
-      else this.#onUnused();
+      else this.#queue.backlog = undefined;
       this.#isUsed = false;
     };
     this.#cluster.clock.after(SWEEP_MS, sweep, () => (this.#turns.length > 0 ? Number.POSITIVE_INFINITY : 0));

@@ -163,8 +163,8 @@ test("an object's state versions are ordered first by ownership epoch, then by n
 test("an object's mailbox refuses calls beyond its byte limit or its call limit", () => {
   const clock = new VirtualClock();
   const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
-  const cluster = { clock, mailbox: 4, mailboxBytes } as unknown as Cluster;
-  const queue = { turns: [] as Turn[], isQuiet: false, saver: { waiting: 0 }, backlog: undefined };
+  const cluster = { clock, callMs: 5_000, mailbox: 4, mailboxBytes } as unknown as Cluster;
+  const queue = { turns: [] as Turn[], isQuiet: false, saver: { waiting: 0 }, backlog: undefined, warn() {} };
   const add = (bytes: number) => {
     const turn = hookTurn("call", { run: () => undefined, fail: () => undefined, bytes });
     return refusalOf(turn, queue, cluster) ?? queue.turns.push(turn);

@@ -62,12 +62,29 @@ export interface Subscription extends Disposable {
   unsubscribe(): void;
 }
 
+// A plain `WatchIterator<Output>` would reject `const moves: PubSub<Move> = createPubSub(node)`. `Erased` is `never` in each call,
+// but TypeScript replaces it with `any` when it compares two instances of one method. So both kinds of pub-sub share this one.
+// Overloads have the same effect, but break mocks and calls on unions.
+interface TopicReader<Output, ByTopic = false, Schemas = never> {
+  /**
+   * Subscribes at once, and yields the topic's messages. It ends on `return()` (such as `break`), when `signal` aborts, and when the
+   * node stops. If the reader falls behind by `limits.watchQueue` or `limits.watchBytes`, its next read rejects with
+   * `LimitExceededError`, and the subscription ends.
+   *
+   * @throws LimitExceededError like `subscribe`
+   */
+  messages<Topic extends string, Erased extends never = never>(
+    topic: ByTopic extends true ? Topic : string,
+    options?: WatchOptions,
+  ): WatchIterator<(ByTopic extends true ? OutputOf<Schemas, Topic> : Output) | Erased>;
+}
+
 /**
  * Topics with any number of subscribers, modelled on Phoenix.PubSub. Delivery is at most once, and in order between one sender
  * and one subscriber. That includes their `send` and `call`, except with `routing: "bus"`, whose messages take a
  * connection of their own. A message costs at most one bus message per node with subscribers.
  */
-export interface PubSub<Input = unknown, Output = Input> {
+export interface PubSub<Input = unknown, Output = Input> extends TopicReader<Output> {
   readonly name: string;
   /**
    * Subscribes a listener function, or a process, which receives the messages as if they were sent to it. Subscribing twice
@@ -76,14 +93,6 @@ export interface PubSub<Input = unknown, Output = Input> {
    * @throws NotLocalError, NoSuchProcessError, LimitExceededError (`subscriptions`; `processes`, for a listener)
    */
   subscribe(topic: string, to: PidLike | Listener<Output>, options?: SubscribeOptions): Subscription;
-  /**
-   * Subscribes at once, and yields the topic's messages. It ends on `return()` (such as `break`), when `signal` aborts, and when the
-   * node stops. If the reader falls behind by `limits.watchQueue` or `limits.watchBytes`, its next read rejects with
-   * `LimitExceededError`, and the subscription ends.
-   *
-   * @throws LimitExceededError like `subscribe`
-   */
-  messages(topic: string, options?: WatchOptions): WatchIterator<Output>;
   /**
    * Sends a message to all subscribers. If this throws, no subscriber receives it.
    *
@@ -120,10 +129,7 @@ export interface PubSubByTopic<Schemas> extends PubSub {
     options?: SubscribeOptions,
   ): Subscription;
   /** Like {@link PubSub.messages}, with the output type of the topic's schema. */
-  messages<Topic extends string>(
-    topic: Topic,
-    options?: WatchOptions,
-  ): WatchIterator<OutputOf<Schemas, Topic>>;
+  messages: TopicReader<unknown, true, Schemas>["messages"];
   /** Like {@link PubSub.broadcast}, with the input type of the topic's schema. */
   broadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
   /** Like {@link PubSub.broadcastFrom}, with the input type of the topic's schema. */

@@ -14,6 +14,7 @@ const require = createRequire(import.meta.url);
 const TYPE_TESTS = [
   "test/real/types/hand-made-contexts.ts",
   "test/real/types/nats-bridge.ts",
+  "test/real/types/pubsub.ts",
   "test/real/types/service-chains.ts",
   "test/unit/addons/channels/client/types.test.ts",
   "test/unit/addons/channels/types.test.ts",

@@ -1,5 +1,6 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import {
+  appendFileSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -18,35 +19,42 @@ import { documentedSettings, writeDocSamples } from "../../test/support/docs/doc
 import { ACCEPTED, RELEASE } from "./accepted.ts";
 import { changedDefaults } from "./defaults.ts";
 import { compareWithAccepted, type Difference, draftEntries } from "./differences.ts";
-import { missingImportsFinder } from "./imports.ts";
+import { exportsOf, isEntryPoint, isInternal } from "./imports.ts";
 import { LEFT_OUT_TITLES, whyLeftOut } from "./left-out.ts";
-import { builtPath, forwardModule, movedModules } from "./moved.ts";
+import { Selection, STARTERS } from "./selection.ts";
 
 // Checks that programs written for the last release still compile and work. It unpacks that release, replaces its library with the
 // current build, and runs its tests with its own configuration. Arguments select the files whose path contains one of them.
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 const FOLDER = join(ROOT, ".tmp", "released");
+/** Keeps the release's own library, inside `FOLDER`. */
+const ORIGINAL = "original";
 const FILTERS = process.argv.slice(2);
 
 /** These import internals, but check the docs' samples and defaults, or the public types. */
 const COUNTS_AS_PUBLIC = /\b(api-doc|documented-limits|types)\.test/;
-/** These import internal JavaScript modules, which `isPublicOnly` does not see. */
-const PAGE_TESTS = "test/unit/addons/http/page/";
 
 const isSelected = (file: string): boolean =>
   FILTERS.length === 0 || FILTERS.some((part) => file.includes(part));
 const read = (file: string): string => readFileSync(file, "utf8");
+const builtPath = (source: string): string => source.replace(/^(?:src\/)?(.+)\.ts$/, "build/$1.js");
 
 unpackRelease();
-const moved = movedModules(RELEASE, ROOT);
-const missingImports = missingImportsFinder({ released: FOLDER, current: ROOT, moved });
+const entryPoints = filesIn("src").filter((file) => isEntryPoint(file) && file.endsWith(".ts"));
+const entryPointOf = new Map(entryPoints.flatMap((file) => exportsOf(file).map((name) => [name, file])));
+const selection = new Selection(read, entryPointOf.keys());
 const { isPublicOnly } = await import(pathToFileURL("scripts/test-target.ts").href);
 const selectedTests = selectedIn("test", ".test.ts");
 const productTests = selectedTests.filter((file) => whyLeftOut(file) === undefined);
-const publicTests = productTests.filter(
-  (file) => COUNTS_AS_PUBLIC.test(file) || (!file.startsWith(PAGE_TESTS) && isPublicOnly(join(FOLDER, file))),
+const keptCode = new Map(
+  productTests.flatMap((file) => {
+    const code = COUNTS_AS_PUBLIC.test(file) ? read(file) : selection.keptCode(file);
+    return code === undefined ? [] : [[file, code]];
+  }),
 );
-const tests = productTests.filter((file) => publicTests.includes(file) || missingImports(file).length === 0);
+const tests = [...keptCode.keys()];
+const shortened = tests.filter((file) => keptCode.get(file) !== read(file));
+const publicTests = tests.filter((file) => COUNTS_AS_PUBLIC.test(file) || isPublicOnly(join(FOLDER, file)));
 const examples = selectedIn("examples", ".ts");
 const pages = selectedIn("docs", ".md");
 const sources = selectedIn("src", ".ts");
@@ -75,14 +83,17 @@ function unpackRelease(): void {
   execFileSync(process.execPath, ["scripts/build.js"], { stdio: "inherit" });
 }
 
+function filesIn(folder: string): readonly string[] {
+  return execFileSync("git", ["ls-files", folder], { encoding: "utf8" }).split("\n");
+}
+
 function selectedIn(folder: string, ending: string): readonly string[] {
-  const files = execFileSync("git", ["ls-files", folder], { encoding: "utf8" }).split("\n");
-  return files.filter((file) => file.endsWith(ending) && isSelected(file));
+  return filesIn(folder).filter((file) => file.endsWith(ending) && isSelected(file));
 }
 
 function compareDefaults(): readonly Difference[] {
   return sources.flatMap((file) => {
-    const current = join(ROOT, builtPath(moved.get(file) ?? file));
+    const current = join(ROOT, builtPath(file));
     if (!existsSync(current)) return [];
     return changedDefaults(read(builtPath(file)), read(current)).map((what) => ({ file, what }));
   });
@@ -90,10 +101,10 @@ function compareDefaults(): readonly Difference[] {
 
 function useCurrentBuild(): void {
   rmSync("dist", { recursive: true });
-  // Modules that have since been removed stay, because test helpers take types and constants from them.
+  for (const folder of ["build", "src", "tools"]) cpSync(folder, join(ORIGINAL, folder), { recursive: true });
+  // Modules that have since been removed stay, because test helpers take types from them.
   for (const folder of ["dist", "build", "src", "tools"])
     cpSync(join(ROOT, folder), folder, { recursive: true });
-  for (const [from, to] of moved) forwardModule(from, to);
   const { scripts, version } = JSON.parse(read("package.json"));
   writeFileSync("package.json", JSON.stringify({ ...manifest, scripts }, undefined, 2));
   // The tutorial installs the archive by its file name.
@@ -134,18 +145,35 @@ function compile(files: readonly string[], settings: object): readonly Differenc
   return errors.map(([, file = "", line, code]) => ({ file, what: `${code} in line ${line}` }));
 }
 
-/** The setup bundles all test programs together, so one missing import would stop every test with real servers. */
-function disableBrokenPrograms(): void {
+/** A value that is no longer in its internal module comes from its entry point if it is public, and otherwise from the release. */
+function supplyMissingImports(): void {
   const { files }: { files: string[] } = JSON.parse(read("test/programs/tsconfig.json"));
-  for (const program of files.map((file) => posix.join("test/programs", file))) {
-    const missing = program.startsWith("src/") ? "" : missingImports(program).join(", ");
-    if (missing !== "") writeFileSync(program, `throw new Error(${JSON.stringify(missing)});\n`);
+  const programs = files
+    .map((file) => posix.join("test/programs", file))
+    .filter((file) => file.startsWith("test/"));
+  const imports = selection.libraryImports([...tests, ...programs]).filter(({ path }) => isInternal(path));
+  for (const path of new Set(imports.map((each) => each.path))) {
+    if (!existsSync(join(ROOT, path))) for (const file of [path, builtPath(path)]) writeFileSync(file, "");
+    const present = exportsOf(path);
+    for (const name of new Set(imports.filter((each) => each.path === path).map((each) => each.name))) {
+      if (name === null || present.includes(name)) continue;
+      // With the release's own copy, the tests would pass without running this build.
+      if (STARTERS.includes(name))
+        throw new Error(`The release's test helpers need ${name}. Export it from ${path}.`);
+      const entryPoint = entryPointOf.get(name);
+      for (const locate of [(file: string) => file, builtPath]) {
+        const target = entryPoint === undefined ? posix.join(ORIGINAL, locate(path)) : locate(entryPoint);
+        const specifier = posix.relative(posix.dirname(locate(path)), target);
+        appendFileSync(locate(path), `\nexport { ${name} } from "./${specifier}";\n`);
+      }
+    }
   }
 }
 
 function runTests(): readonly Difference[] {
   if (tests.length === 0) return [];
-  disableBrokenPrograms();
+  supplyMissingImports();
+  for (const [file, code] of keptCode) writeFileSync(file, code);
   const reporters = ["dot", "json", join(ROOT, "scripts/released/unhandled-errors.ts")].map(
     (name) => `--reporter=${name}`,
   );
@@ -173,8 +201,9 @@ function listFilesNotRun(): void {
   const reasons = selectedTests.flatMap((file) => whyLeftOut(file) ?? []);
   for (const why of new Set(reasons))
     console.log(`LEFT OUT ${reasons.filter((each) => each === why).length} of the test files: ${why}`);
-  for (const file of productTests)
-    if (!tests.includes(file)) console.log(`COULD NOT RUN ${file}: ${missingImports(file).join(", ")}`);
+  console.log(
+    `LEFT OUT ${productTests.length - tests.length} of the test files, and parts of ${shortened.length}: they test internal modules`,
+  );
 }
 
 function report(differences: readonly Difference[]): void {
@@ -190,7 +219,7 @@ function report(differences: readonly Difference[]): void {
       `To accept them, add these entries with reasons:\n${JSON.stringify(draftEntries(unexpected), undefined, 2)}`,
     );
   console.log(
-    `Release ${RELEASE}: ${tests.length} test files (${productTests.length - tests.length} more could not run), ${examples.length} example files, ${pages.length} doc pages, defaults in ${sources.length} source files.`,
+    `Release ${RELEASE}: ${tests.length} test files, ${examples.length} example files, ${pages.length} doc pages, defaults in ${sources.length} source files.`,
   );
   console.log(
     `Differences: ${unexpected.length} new, ${differences.length - unexpected.length} accepted, ${stale.length} stale (scripts/released/accepted.ts).`,

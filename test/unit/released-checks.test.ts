@@ -1,36 +1,47 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { compareWithAccepted, draftEntries } from "../../scripts/released/differences.ts";
-import { missingImportsFinder } from "../../scripts/released/imports.ts";
+import { Selection } from "../../scripts/released/selection.ts";
 
-const NO_MODULE = "src/part/gone.ts no longer exists";
-const NO_EXPORT = "src/part/kept.ts no longer exports gone";
+const HELPER = `import { Queue } from "../../src/part/queue.ts";
+export const fake = () => new Queue();
+export const plain = 1;`;
+
+const IMPORTS = `import { defineObject, pause, Queue, MAX_ITEMS } from "../../src/part/queue.ts";
+import { fake, plain } from "./helper.ts";
+import { fake as shared } from "../support/helper.ts";`;
+
+function keptTitles(code: string) {
+  const selection = new Selection((file) => (file.endsWith(".test.ts") ? code : HELPER), ["defineObject"]);
+  return selection
+    .keptCode("test/unit/a.test.ts")
+    ?.match(/(?<=test\(")\w/g)
+    ?.join("");
+}
 
 test.each([
-  ['import { kept as other, type Gone } from "../src/part/kept.ts";', []],
-  ['import { kept } from "../src/part/moved.ts";', []],
-  ['import type { Gone } from "../src/part/gone.ts";', []],
-  ['import { gone } from "../src/index.ts";', []],
-  ['import { gone } from "../src/part/kept.ts";', [NO_EXPORT]],
-  ['await import("../src/part/gone.ts");', [NO_MODULE]],
-  ['import "./helper.ts";', [NO_EXPORT]],
-  ['start(new URL("helper.ts", import.meta.url));', [NO_EXPORT]],
-])("test:released lists the missing internals of %s", (code, missing) => {
-  const folder = mkdtempSync(join(tmpdir(), "rollcall-released-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  for (const [file, text] of Object.entries({
-    "old/test/a.test.ts": code,
-    "old/test/helper.ts": 'export { gone } from "../src/part/kept.ts";',
-    "new/src/part/kept.ts": "export const kept = 1;",
-  })) {
-    mkdirSync(dirname(join(folder, file)), { recursive: true });
-    writeFileSync(join(folder, file), text);
-  }
-  const moved = new Map([["src/part/moved.ts", "src/part/kept.ts"]]);
-  const find = missingImportsFinder({ released: join(folder, "old"), current: join(folder, "new"), moved });
-  expect(find("test/a.test.ts")).toEqual(missing);
+  ["keeps a test of a public value from an internal module", 'test("a", () => defineObject());', "az"],
+  ["keeps a test with fixtures and constants", 'test("a", () => pause(MAX_ITEMS, plain));', "az"],
+  ["keeps a test whose shared helper uses internals", 'test("a", () => shared());', "az"],
+  ["ignores types and properties", 'test("a", (it: Queue) => ({ fake: it.fake }));', "az"],
+  ["drops a test of an internal class", 'test("a", () => new Queue());', "z"],
+  [
+    "drops a test that reaches a fake",
+    'test("a", one); const one = () => two(); function two() { fake(); }',
+    "z",
+  ],
+  ["drops one test of a block", 'describe("", () => { test("a", fake); test("b", plain); });', "bz"],
+  [
+    "drops a block whose hook uses internals",
+    'describe("", () => { beforeAll(fake); test("a", plain); });',
+    "z",
+  ],
+  ["drops a file whose hook uses internals", "beforeEach(fake);", undefined],
+])("test:released %s", (_, code, titles) => {
+  expect(keptTitles(`${IMPORTS} ${code} test("z", () => {});`)).toBe(titles);
+});
+
+test("test:released drops the tests of a fixture", () => {
+  expect(keptTitles('import { pause } from "../../src/part/pause.ts"; test("a", pause);')).toBeUndefined();
 });
 
 test("test:released accepts a difference by its text or a prefix, and only with a reason", () => {

@@ -4,6 +4,7 @@ import type { AddressInfo } from "node:net";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { WebSocket } from "ws";
 import { z } from "zod";
+import { RELEASE } from "../../../../scripts/released/accepted.ts";
 import { createChannels } from "../../../../src/channels.ts";
 import { connect } from "../../../../src/channels-client.ts";
 import { checked, defineObject, embeddedBus, startNode } from "../../../../src/index.ts";
@@ -72,20 +73,23 @@ async function serve(version: Version) {
 
 type Served = Awaited<ReturnType<typeof serve>>;
 
-describeUnless(whyNoRelease(RELEASE_0_2_0), "release 0.2.0", () => {
-  const versions = { current, "0.2.0": current };
+for (const commit of [RELEASE_0_2_0, RELEASE])
+  describeUnless(whyNoRelease(commit), `release ${commit}`, () => testBeside(commit));
+
+function testBeside(commit: string): void {
+  const versions = { current, released: current };
 
   beforeAll(async () => {
-    const folder = await buildRelease(RELEASE_0_2_0, "channels", "channels-client");
+    const folder = await buildRelease(commit, "channels", "channels-client");
     const modules = ["index", "channels", "channels-client"].map((name) => import(`${folder}/${name}.js`));
-    versions["0.2.0"] = Object.assign({}, ...(await Promise.all(modules)));
+    versions.released = Object.assign({}, ...(await Promise.all(modules)));
   });
 
   describe.each([
-    ["0.2.0", "current", "WebSocket"],
-    ["0.2.0", "current", "long polling"],
-    ["current", "0.2.0", "WebSocket"],
-    ["current", "0.2.0", "long polling"],
+    ["released", "current", "WebSocket"],
+    ["released", "current", "long polling"],
+    ["current", "released", "WebSocket"],
+    ["current", "released", "long polling"],
   ] as const)("the %s client with the %s server over %s", (clientVersion, serverVersion, transport) => {
     const pair = `the ${clientVersion} client with the ${serverVersion} server over ${transport}`;
     let served: Served;
@@ -149,4 +153,4 @@ describeUnless(whyNoRelease(RELEASE_0_2_0), "release 0.2.0", () => {
       expect(await room.push("showToken", {})).toBe("ann");
     });
   });
-});
+}

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { RELEASE } from "../../../../scripts/released/accepted.ts";
 import type { createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
@@ -7,12 +8,17 @@ import { buildRelease, RELEASE_0_2_0, whyNoRelease } from "../../../support/pack
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { adapterIn, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
-describeUnless(whyNoRelease(RELEASE_0_2_0), "Socket.IO servers of release 0.2.0 and of this version", () => {
+for (const commit of [RELEASE_0_2_0, RELEASE])
+  describeUnless(whyNoRelease(commit), `Socket.IO servers of release ${commit} and of this version`, () =>
+    testBeside(commit),
+  );
+
+function testBeside(commit: string): void {
   let nats: NatsServer;
   let release: Parameters<RecoveryFixture["server"]>[0] & { createEmitter: typeof createEmitter };
   beforeAll(async () => {
     nats = await NatsServer.start();
-    const folder = await buildRelease(RELEASE_0_2_0, "socket-io");
+    const folder = await buildRelease(commit, "socket-io");
     release = { ...(await import(`${folder}/index.js`)), ...(await import(`${folder}/socket-io.js`)) };
   });
   afterAll(() => nats[Symbol.asyncDispose]());
@@ -69,4 +75,4 @@ describeUnless(whyNoRelease(RELEASE_0_2_0), "Socket.IO servers of release 0.2.0 
     expect(await client.move(b)).toBe(true);
     await emitter.close();
   });
-});
+}

@@ -173,3 +173,17 @@ test("K9: invalid, failed and aborted requests leave nothing behind", () =>
     );
     expect(a.stats()).toMatchObject({ processes, leases: { held: 0, waiting: 0, registering: 0 } });
   }));
+
+test("K8: a held lock keeps the node's singletons running in a drain with acceptMs", () =>
+  run(async (sim, a) => {
+    const events: string[] = [];
+    await a.singleton("job", () => ({ stop: () => void events.push("job stopped") })).ready();
+    const locked = a.strictNames.withLock("x", async () => {
+      events.push("locked");
+      await sim.sleep(2_000);
+      events.push("work done");
+    });
+    await sim.eventually(() => events.includes("locked"));
+    await Promise.all([a.drain({ acceptMs: 0 }), locked]);
+    expect(events).toEqual(["locked", "work done", "job stopped"]);
+  }));

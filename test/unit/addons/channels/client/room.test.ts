@@ -418,3 +418,14 @@ test("a counter that is added again while a list mounts gets no message twice", 
   expect(heard).toEqual(["reset", 1, 2]);
   expect(count).toHaveBeenCalledTimes(2);
 });
+
+test("a room does not call a listener that an earlier listener of the same message removed", async () => {
+  const { client, accept } = scripted();
+  const room = client.channel("a");
+  const heard: string[] = [];
+  room.on("said", () => remove());
+  const remove = room.on("said", () => heard.push("removed"));
+  room.on("said", () => heard.push("kept"));
+  (await accept()).push("said", {});
+  expect(heard).toEqual(["kept"]);
+});

@@ -179,6 +179,8 @@ function runTests(): readonly Difference[] {
   );
   const words = ["run", "--mode", "built", ...reporters, "--outputFile.json=.tmp/report.json", ...tests];
   words.push(`--testNamePattern=^(?!.*(${LEFT_OUT_TITLES.join("|")}))`);
+  // A block may have only its setup left, without its tests of internals.
+  words.push("--passWithNoTests");
   const env = { ...process.env, PATH: [process.env["PATH"], join(ROOT, ".tmp", "bin")].join(delimiter) };
   spawnSync(process.execPath, ["node_modules/vitest/vitest.mjs", ...words], { env, stdio: "inherit" });
   const { testResults }: JsonTestResults = JSON.parse(read(".tmp/report.json"));

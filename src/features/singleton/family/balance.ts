@@ -33,7 +33,7 @@ export class JobBalance {
       atMs,
       host.avoidUntilMs,
       host.pausedUntilMs,
-      host.quarantinedUntilMs,
+      host.failures.quarantinedUntilMs,
     ]);
     return [this.#beginsAtMs ?? 0, ...ofHosts.flat()];
   }
@@ -83,7 +83,7 @@ export class JobBalance {
     );
     const average = steady.reduce((sum, { all }) => sum + all, 0) / steady.length;
     // A host in quarantine may still give jobs away.
-    return steady.filter(({ all, host }) => host.quarantinedUntilMs <= nowMs || all > average);
+    return steady.filter(({ all, host }) => host.failures.quarantinedUntilMs <= nowMs || all > average);
   }
 }
 

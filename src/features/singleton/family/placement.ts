@@ -1,6 +1,7 @@
 import { exponentialBackoff } from "../../../kernel/random.ts";
 import { BACKOFF_MS, LOCAL_ATTEMPTS, STABLE_RUN_MS } from "../backoff.ts";
 import { JobBalance } from "./balance.ts";
+import { HostFailures, RELAPSE_MS } from "./host-failures.ts";
 import { type HostView, PlannedHost } from "./planned-host.ts";
 import {
   type CandidateView,
@@ -8,7 +9,6 @@ import {
   holds,
   MOVE_MS,
   newUnsettled,
-  RELAPSE_MS,
   track,
   type Unsettled,
 } from "./planned-job.ts";
@@ -155,6 +155,8 @@ export class JobPlacement {
     this.#admitWaiting(nowMs);
     for (const { candidates, job, key } of jobs)
       if (candidates.length === 0) this.#visit(key, job, candidates, nowMs);
+    const failures = this.#usable.map((host) => host.failures);
+    HostFailures.review(failures, nowMs);
     this.#rebalance(nowMs);
     const times = this.#balance.dueTimesMs;
     if (this.#unsettled.size > 0) times.push(nowMs + REVIEW_MS);
@@ -272,7 +274,7 @@ export class JobPlacement {
     const next = this.#choose(key, job.failedOn, nowMs) ?? owner;
     if (failsQuickly || next === owner) return next;
     // A job that has failed elsewhere too says nothing about this host.
-    if (isFirstHost) owner.quarantineIfFailing(nowMs - RELAPSE_MS, nowMs);
+    if (isFirstHost) owner.failures.quarantineIfFailing(key, nowMs);
     job.hasRelapsed = true;
     // On a slow network the owner restarts the job first, which must not call the move off.
     job.movesFrom = owner;
@@ -292,7 +294,7 @@ export class JobPlacement {
     // When jobs fail everywhere, they must not pile up on the last host that is not in quarantine.
     const isAvoided = (host: PlannedHost): boolean =>
       Math.max(host.avoidUntilMs, host.pausedUntilMs) > nowMs ||
-      (failedOn.length === 0 && host.quarantinedUntilMs > nowMs);
+      (failedOn.length === 0 && host.failures.quarantinedUntilMs > nowMs);
     const costOf = (host: PlannedHost): number =>
       (2 * (failedOn.indexOf(host) + 1) + Number(isAvoided(host))) * (this.#owners.size + 1) + host.keys.size;
     let best: PlannedHost | undefined;
@@ -345,7 +347,7 @@ export class JobPlacement {
     if (former === owner) return;
     former?.keys.delete(key);
     former?.slowStarts.delete(key);
-    former?.failedAtMs.delete(key);
+    former?.failures.forget(key);
     if (this.#options.candidatesOf(key).some(({ host, keeps }) => host === former?.id && !keeps))
       former?.outgoing.add(key);
     owner?.outgoing.delete(key);

@@ -1,9 +1,8 @@
 import { exponentialBackoff } from "../../../kernel/random.ts";
+import { HostFailures } from "./host-failures.ts";
 
 /** How long a host gets no jobs for balance after one of them has failed there. It doubles each time. */
 const AVOID_MS = { first: 60_000, last: 3_600_000 } as const;
-/** The same for jobs that run for a while before they fail. It is longer, because each trial costs many jobs minutes. */
-const QUARANTINE_MS = { first: 600_000, last: AVOID_MS.last } as const;
 /** A job that has not started this long after its move began is taken to hang. */
 const HANG_MS = 120_000;
 /** A pause for a slow `start` ends this long after the last step that has renewed it. */
@@ -29,8 +28,7 @@ export class PlannedHost {
   readonly keys = new Set<string>();
   /** Other keys that still have a candidate here, and so take up room. */
   readonly outgoing = new Set<string>();
-  /** When the jobs of its keys last failed here. */
-  readonly failedAtMs = new Map<string, readonly [last: number, earlier: number | undefined]>();
+  readonly failures = new HostFailures(this.keys);
   /** The keys that have just moved here for balance, and when the last one did. */
   readonly arrivals = new Set<string>();
   arrivedAtMs = 0;
@@ -42,8 +40,6 @@ export class PlannedHost {
   displaced: string | undefined;
   failedMoves = 0;
   avoidUntilMs = 0;
-  quarantinedUntilMs = 0;
-  #quarantines = 0;
 
   constructor({ id, maxJobs = Number.POSITIVE_INFINITY, node, state }: HostView) {
     this.id = id;
@@ -78,13 +74,5 @@ export class PlannedHost {
     this.avoidUntilMs = nowMs + exponentialBackoff(AVOID_MS, this.failedMoves);
     this.failedMoves += 1;
     this.arrivals.clear();
-  }
-
-  /** Keeps the balance from refilling this host, if at least half of its jobs have failed since `sinceMs`. */
-  quarantineIfFailing(sinceMs: number, nowMs: number): void {
-    if (nowMs < this.quarantinedUntilMs) return;
-    if (2 * [...this.failedAtMs.values()].filter(([atMs]) => atMs > sinceMs).length < this.keys.size) return;
-    if (nowMs - this.quarantinedUntilMs > QUARANTINE_MS.last) this.#quarantines = 0;
-    this.quarantinedUntilMs = nowMs + exponentialBackoff(QUARANTINE_MS, this.#quarantines++);
   }
 }

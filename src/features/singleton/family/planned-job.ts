@@ -3,8 +3,6 @@ import type { PlannedHost } from "./planned-host.ts";
 
 /** A move for balance that takes longer no longer holds up the next one. */
 export const MOVE_MS = 30_000;
-/** A job that fails three times on one host within this time moves, even if it ran for long enough to reset its backoff. */
-export const RELAPSE_MS = 180_000;
 
 export interface CandidateView {
   readonly host: string;
@@ -50,9 +48,7 @@ export function track(
   job.runsSinceMs = own?.phase === "running" ? (job.runsSinceMs ?? nowMs) : undefined;
   if (own?.phase !== "failed") job.failure = undefined;
   else if (job.failure === undefined || own.failures !== job.failures) {
-    const [lastMs, earlierMs = Number.NEGATIVE_INFINITY] = owner.failedAtMs.get(key) ?? [];
-    job.failure = nowMs - earlierMs < RELAPSE_MS ? "relapse" : "isolated";
-    owner.failedAtMs.set(key, [nowMs, lastMs]);
+    job.failure = owner.failures.record(key, nowMs) ? "relapse" : "isolated";
     job.failures = own.failures;
     job.failedAtMs = nowMs;
   }

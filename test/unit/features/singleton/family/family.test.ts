@@ -436,3 +436,28 @@ test("J4: a node that joins after all jobs kept failing gets its share", { tags:
     expect(feeds.counts([a, b, c])).toEqual([2, 2, 2]);
   }),
 );
+
+describe("J8: repeated failures", { tags: "slow" }, () => {
+  /** Each round lists the nodes whose jobs fail. Afterwards the family grows to twelve keys. */
+  test.each([
+    ["on all nodes leave none out", 2, ["n1 n2 n3", "n1 n2 n3", "n1 n2 n3"], [4, 4, 4]],
+    ["that reach other nodes later leave none out", 6, ["n1", "n1", "n1", "n1 n2 n3"], [4, 4, 4]],
+    ["of the only job leave no node out", 1, ["n3", "n3", "n3", "n1 n2 n3"], [4, 4, 4]],
+    ["on two nodes keep new keys off those", 3, ["n1 n2", "n1 n2", "n1 n2"], [1, 0, 11]],
+    ["on one node leave it out after a later outage", 6, ["n1", "n1", "n1", "", "", "n2 n3"], [0, 6, 6]],
+  ])("%s", (_title, keys, rounds, counts) =>
+    run(async (sim, nodes) => {
+      const feeds = new Feeds({});
+      feeds.list = () => keysUpTo(keys);
+      await feeds.joinAll(nodes);
+      for (const failing of rounds) {
+        await sim.sleep(12_000);
+        for (const { fail, node } of feeds.runs) if (failing.includes(node)) fail();
+      }
+      await sim.sleep(15_000);
+      feeds.list = () => keysUpTo(12);
+      await feeds.hosts.get("n1")?.refresh();
+      expect(feeds.counts(nodes)).toEqual(counts);
+    }),
+  );
+});

@@ -41,6 +41,10 @@ const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const RUN_FAILED_WARNING = "A singleton has called fail(), and will start again.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
+const SAME_STATE_WARNING =
+  "A singleton failed during start, so its next run gets the same handed state. If that state is the cause, discard it with: fail(error); return { stop() {} }";
+const OVERLAP_WARNING =
+  "The stop of an abandoned run of a singleton is called late, and may close what the next run uses. If runs share a client, set abandonStartMs: Infinity.";
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const MAX_ERROR_CHARS = 500;
 
@@ -409,12 +413,24 @@ export class Candidate<T> implements Singleton {
       hasStarted = true;
       return { unusedState: signal.aborted ? state : undefined };
     } finally {
+      if (
+        state !== undefined &&
+        role.failure !== undefined &&
+        !role.hasStop &&
+        !role.isAbandoned &&
+        !lost.aborted
+      )
+        this.#context.log.warn({ singleton: this.#name }, SAME_STATE_WARNING);
       if (!hasStarted) {
         abortInEmptyContext(stopping);
         // A `start` that was abandoned may still succeed, and must then be stopped.
         started
           ?.then(
-            () => role.stop(),
+            () => {
+              if (role.isAbandoned && role.hasStop)
+                this.#context.log.warn({ singleton: this.#name }, OVERLAP_WARNING);
+              return role.stop();
+            },
             () => undefined,
           )
           .catch((error: unknown) =>

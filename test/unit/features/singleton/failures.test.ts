@@ -164,6 +164,59 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       expect(handed).toEqual([undefined, "first", "first"]);
     }));
 
+  test.each([
+    ["warns", undefined, false],
+    ["recovers if it returns a stop", { stop() {} }, true],
+  ])("a start that refuses its handed state %s", (_outcome, result, recovers) =>
+    run(async (sim, [node], warnings) => {
+      const handed: unknown[] = [];
+      const start: Start = (role) => {
+        if (handed.push(role.handed) > 1 && role.handed === undefined) return undefined;
+        role.fail("expired");
+        return handed.length === 1 ? () => "old" : (result as Started<string>);
+      };
+      open(node, start, {});
+      await sim.sleep(6_000);
+      expect(handed).toEqual([undefined, "old", recovers ? undefined : "old"]);
+      expect(warnings.some((text) => text.includes("fail(error); return { stop() {} }"))).toBe(!recovers);
+    }),
+  );
+
+  test.each([
+    [100, "closes a shared client, and warns", false],
+    [Number.POSITIVE_INFINITY, "precedes the next run", true],
+  ])("with abandonStartMs: %d, a late stop %s", (abandonStartMs, _outcome, staysOpen) =>
+    run(async (sim, [node], warnings) => {
+      const events: string[] = [];
+      const start: Start = async ({ fail }) => {
+        if (events.push("open") === 1) {
+          fail("closed");
+          await sleep(3_000);
+        }
+        return () => String(events.push("close"));
+      };
+      open(node, start, { abandonStartMs });
+      await sim.sleep(6_000);
+      expect(events).toEqual(staysOpen ? ["open", "close", "open"] : ["open", "open", "close"]);
+      expect(warnings.some((text) => text.includes("abandonStartMs: Infinity"))).toBe(!staysOpen);
+    }),
+  );
+
+  test("a healthy job that moves during start logs no warning", () =>
+    run(async (sim, [node], warnings) => {
+      const handed: unknown[] = [];
+      const start: Start = async (role) => {
+        if (handed.push(role.handed) === 1) return () => "state";
+        await sleep(2_000);
+        return undefined;
+      };
+      for (const runs of [1, 2, 3]) {
+        open(node, start, { replace: true });
+        await sim.eventually(() => handed.length === runs);
+      }
+      expect([handed, warnings]).toEqual([[undefined, "state", "state"], []]);
+    }));
+
   test.each([-1, Number.NaN, "10"])("abandonStartMs: %o is refused", (abandonStartMs) =>
     run(async (_, [node]) => {
       expect(() => open(node, refuse, { abandonStartMs } as SingletonOptions)).toThrow("abandonStartMs is");

@@ -591,6 +591,27 @@ test.each([
   }),
 );
 
+test("a long poll that begins late in a last host's drain leaves time for onStop", () =>
+  run(async (_, [node]) => {
+    let stops = 0;
+    const Feed = defineObject("feed", {
+      state: () => 0,
+      calls: {
+        poll: ({ signal }) => new Promise<void>((done) => signal.addEventListener("abort", () => done())),
+      },
+      onStop: () => sleep(3_000).then(() => void stops++),
+    });
+    node.host(Feed);
+    const feed = node.object(Feed, "a", { timeoutMs: 60_000 });
+    node.send(
+      node.spawn(() => sleep(9_000).then(() => feed.poll())),
+      "poll",
+    );
+    await sleep(1_000);
+    await node.drain({ deadlineMs: 20_000 });
+    expect(stops).toBe(1);
+  }));
+
 test("without onStop, a call on a last host gets 10 s after another object's backlog", () =>
   run(async (_, [a, b]) => {
     await queueMail(a, 40, () => sleep(200));

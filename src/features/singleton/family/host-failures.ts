@@ -12,8 +12,8 @@ export class HostFailures {
   /** The last three failures of each key, newest first. */
   readonly #timesMs = new Map<string, readonly number[]>();
   #hasNewFailures = false;
-  /** The latest time since which most of its jobs have failed. It stays when those jobs move away. */
-  #mostFailedSinceMs = NEVER;
+  /** The latest time since which at least half of its jobs have failed. It stays when those jobs move away. */
+  #halfFailedSinceMs = NEVER;
   #hasJobsSinceMs: number | undefined;
   /** The first and the last failure of the relapse that led to the quarantine. */
   #cause: { readonly fromMs: number; readonly toMs: number } | undefined;
@@ -62,8 +62,8 @@ export class HostFailures {
     this.#hasJobsSinceMs = this.#keys.size === 0 ? undefined : (this.#hasJobsSinceMs ?? nowMs);
     if (!this.#hasNewFailures) return;
     this.#hasNewFailures = false;
-    const medianMs = this.#lastTimesMs().sort((a, b) => b - a)[Math.floor(this.#keys.size / 2)];
-    this.#mostFailedSinceMs = Math.max(this.#mostFailedSinceMs, medianMs ?? NEVER);
+    const medianMs = this.#lastTimesMs().sort((a, b) => b - a)[Math.ceil(this.#keys.size / 2) - 1];
+    this.#halfFailedSinceMs = Math.max(this.#halfFailedSinceMs, medianMs ?? NEVER);
   }
 
   /** True if the other hosts have failed too, around the time of the relapse that put this one in quarantine. */
@@ -73,7 +73,7 @@ export class HostFailures {
     // The jobs that moved away get as long to fail as they took here. Later failures must not excuse a broken host.
     if (nowMs - toMs > toMs - fromMs) return false;
     const hasFailed = (host: HostFailures, sinceMs: number): boolean =>
-      host.#mostFailedSinceMs >= sinceMs || host.quarantinedUntilMs > nowMs;
+      host.#halfFailedSinceMs >= sinceMs || host.quarantinedUntilMs > nowMs;
     const wasIdle = (host: HostFailures): boolean => (host.#hasJobsSinceMs ?? nowMs) > fromMs;
     const others = hosts.filter((host) => host !== this);
     // An idle host shows the outage too, if its jobs left it because they failed.

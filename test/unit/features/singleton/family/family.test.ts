@@ -438,6 +438,22 @@ test("J4: a node that joins after all jobs kept failing gets its share", { tags:
 );
 
 describe("J8: repeated failures", { tags: "slow" }, () => {
+  test("of half of each node's jobs leave no node out", () =>
+    run(async (sim, nodes) => {
+      const feeds = new Feeds({});
+      feeds.list = () => keysUpTo(6);
+      await feeds.joinAll(nodes);
+      await sim.sleep(12_000);
+      const failing = new Set(new Map([...feeds.runs].map(({ key, node }) => [node, key])).values());
+      for (const on of ["n1", "n1", "n1 n2 n3"]) {
+        for (const { fail, key, node } of feeds.runs) if (failing.has(key) && on.includes(node)) fail();
+        await sim.sleep(12_000);
+      }
+      feeds.list = () => keysUpTo(12);
+      await feeds.hosts.get("n1")?.refresh();
+      expect(feeds.counts(nodes)).toEqual([4, 4, 4]);
+    }));
+
   /** Each round lists the nodes whose jobs fail. Afterwards the family grows to twelve keys. */
   test.each([
     ["on all nodes leave none out", 2, ["n1 n2 n3", "n1 n2 n3", "n1 n2 n3"], [4, 4, 4]],

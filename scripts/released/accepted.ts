@@ -11,4 +11,9 @@ export const RELEASE = "380389df";
  * Accept one only if no working program can notice it, or if it corrects a wrong result. An entry that no longer occurs, or has
  * no reason, fails the run.
  */
-export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {};
+export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "test/unit/features/objects/sends.test.ts": {
+    "unrelated calls succeed while sends overload an object twofold":
+      "The new warning of an overloaded object comes before that of the first refused send.",
+  },
+};

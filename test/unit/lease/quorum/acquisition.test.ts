@@ -234,7 +234,7 @@ describe("a waiter for a lease", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("a release wakes a waiter on the same node without a message", () => {
+  test("a release wakes a waiter on the same node without a message or a timer", () => {
     const script = acquiring({}, 1);
     script.grant(0, 5);
     script.step(acquire({ command: 2, wait: true }));
@@ -242,7 +242,6 @@ describe("a waiter for a lease", () => {
     script.step({ kind: "releaseAll", command: 3, claims: claimsOf(script) });
     expect(script.open(0, "release")).toMatchObject([{ request: { items: [{ name: "x", leave: true }] } }]);
     script.reply(0, "release", { kind: "released", items: [{ next: makeSessionId("n1", 1) }] });
-    script.advance(0);
     expect([script.effectsOf("passOn"), script.open(0, "acquire").length]).toEqual([[], 1]);
   });
 

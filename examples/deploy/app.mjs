@@ -24,7 +24,8 @@ const Counter = defineObject("counter", {
 const signalled = new Promise((resolve) => process.on("SIGTERM", resolve).on("SIGINT", resolve));
 
 const node = await startNode(optionsFromEnvironment());
-// Without a database, states move along in a drain, but are lost in a crash and when a counter is idle.
+if (!env.DATABASE_URL)
+  console.warn("DATABASE_URL is not set, so counts are lost in a crash and when a counter is idle.");
 const pool = env.DATABASE_URL
   ? new (await import("pg")).default.Pool({ connectionString: env.DATABASE_URL })
   : undefined;
@@ -59,6 +60,8 @@ const probes = await startProbes(node, {
   processMetrics: true,
   // If you add services, a release whose `ready` check never succeeds does not replace a healthy one.
   waitForServices: true,
+  // If you add strict names, an outage of the lease servers does not take all nodes out of service. alerts.yaml reports it.
+  requireLeases: false,
 });
 console.log(`Serving on port ${server.address().port}, with probes at ${probes.url}`);
 

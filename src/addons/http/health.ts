@@ -18,6 +18,12 @@ interface Health {
   readonly checks: readonly Check[];
 }
 
+/** Which of the optional checks can make a node unready. */
+interface Conditions {
+  readonly waitForServices: boolean;
+  readonly requireLeases: boolean;
+}
+
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
@@ -32,7 +38,7 @@ export class Readiness {
   readonly #scope: Scope;
   readonly #clock: Clock;
   readonly #hasLeaseServers: boolean;
-  readonly #waitsForServices: boolean;
+  readonly #conditions: Conditions;
   readonly #self: Process;
   readonly #name: string;
   #isLeaving = false;
@@ -47,9 +53,9 @@ export class Readiness {
     isStrict: boolean,
     name: string,
     self: Process,
-    waitsForServices: boolean,
+    conditions: Conditions,
   ) {
-    this.#waitsForServices = waitsForServices;
+    this.#conditions = conditions;
     this.#name = name;
     this.#node = node;
     this.#scope = scope;
@@ -69,19 +75,11 @@ export class Readiness {
     isStrict: boolean,
     name: string,
     self: Process,
-    waitsForServices = false,
+    conditions: Conditions = { waitForServices: false, requireLeases: true },
   ): Promise<Readiness> {
     try {
       const scope = await node.scope(SERVICE_SCOPE);
-      const readiness = new Readiness(
-        node,
-        scope,
-        clock,
-        isStrict,
-        `${node.name} ${name}`,
-        self,
-        waitsForServices,
-      );
+      const readiness = new Readiness(node, scope, clock, isStrict, `${node.name} ${name}`, self, conditions);
       // Measure the bus ahead of the first check, which reports any failure.
       await Promise.all([scope.names.register(readiness.#name, self), readiness.#flush().catch(() => {})]);
       return readiness;
@@ -180,7 +178,7 @@ export class Readiness {
   /** As with stores, a failure after the first success does not count. */
   #checkServices(): Promise<readonly Check[]> {
     return this.#poll("services", () => {
-      const [service] = this.#waitsForServices ? startingServicesOf(this.#node) : [];
+      const [service] = this.#conditions.waitForServices ? startingServicesOf(this.#node) : [];
       if (service === undefined) return undefined;
       return `The \`ready\` check of service ${quote(service)} has not succeeded yet.`;
     });
@@ -205,7 +203,7 @@ export class Readiness {
     const { needed, reached, servers } = this.#node.stats().leases;
     if (servers === 0) return { name: "leases", ok: true, detail: "No strict name has been used yet." };
     const detail = `${reached} of ${servers} lease servers are available (${needed} needed).`;
-    return { name: "leases", ok: reached >= needed, detail };
+    return { name: "leases", ok: reached >= needed || !this.#conditions.requireLeases, detail };
   }
 }
 

@@ -20,7 +20,7 @@ export interface ProbeAddress {
 /** Options of `startProbes`. All are optional. */
 export interface ProbeOptions
   extends ProbeAddress,
-    Pick<ServiceOptions, "processMetrics" | "waitForServices" | "logger"> {}
+    Pick<ServiceOptions, "processMetrics" | "waitForServices" | "requireLeases" | "logger"> {}
 
 /** Options of `startService`. All are optional. */
 export interface ServiceOptions {
@@ -49,6 +49,11 @@ export interface ServiceOptions {
    * do not count. Default: false.
    */
   readonly waitForServices?: boolean | undefined;
+  /**
+   * Whether `/readyz` fails while a node that uses lease servers reaches no majority of them. Their outage affects all nodes at once,
+   * so set it to false if the program can serve some requests without strict names. Default: true.
+   */
+  readonly requireLeases?: boolean | undefined;
   /** Also serves `/livez`, `/readyz` and `/metrics` on a port of their own, without tokens. Default: no such port. */
   readonly probes?: ProbeAddress | undefined;
   /** Overrides single limits. `ServiceLimits` gives the defaults. */
@@ -66,6 +71,7 @@ export interface ServiceSettings {
   readonly origins: readonly string[];
   readonly processMetrics: boolean;
   readonly waitForServices: boolean;
+  readonly requireLeases: boolean;
   readonly probes: ListenAddress | undefined;
   readonly limits: ServiceLimits;
   /** True if `limits.totalInboxBytes` is the default, which applies only when memory is short. */
@@ -98,6 +104,7 @@ const EXPECTED: Readonly<Record<string, string>> = {
   probes: "an object, such as { port: 4790 }",
   limits: "an object with limits",
   waitForServices: "true or false",
+  requireLeases: "true or false",
 };
 
 /** A URL would fail at the name lookup, whose error repeats it, login and all. */
@@ -117,6 +124,7 @@ const schema = strictObject({
     .default([]),
   processMetrics: z.boolean().default(false),
   waitForServices: z.boolean().default(false),
+  requireLeases: z.boolean().default(true),
   probes: strictObject({ host: host.optional(), port: port.default(DEFAULT_PROBE_PORT) }).optional(),
   limits: limits.default({}),
   logger: z.unknown().optional(),
@@ -127,6 +135,7 @@ const probeSchema = strictObject({
   port: port.default(DEFAULT_PROBE_PORT),
   processMetrics: z.boolean().default(false),
   waitForServices: z.boolean().default(false),
+  requireLeases: z.boolean().default(true),
   logger: z.unknown().optional(),
 });
 
@@ -154,7 +163,7 @@ export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
 /** @throws InvalidArgumentError for the first invalid option */
 export function parseProbeOptions(
   options: ProbeOptions,
-): ListenAddress & Pick<ServiceSettings, "processMetrics" | "waitForServices"> {
+): ListenAddress & Pick<ServiceSettings, "processMetrics" | "waitForServices" | "requireLeases"> {
   const parsed = probeSchema.safeParse(options);
   if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], PROBE_RULES);
   return parsed.data;
@@ -162,7 +171,7 @@ export function parseProbeOptions(
 
 const PROBE_RULES: OptionRules = {
   owner: "startProbes()",
-  known: () => ["host", "port", "processMetrics", "logger", "waitForServices"],
+  known: () => ["host", "port", "processMetrics", "logger", "waitForServices", "requireLeases"],
   expected: ([option = ""]) => EXPECTED[option],
 };
 

@@ -26,14 +26,10 @@ export interface Probes extends AsyncDisposable {
  */
 export async function startProbes(node: ClusterNode, options: ProbeOptions = {}): Promise<Probes> {
   checkNode(node);
-  const { host, port, processMetrics, waitForServices } = parseProbeOptions(options);
+  const { host, port, processMetrics, ...checks } = parseProbeOptions(options);
   const logger = safeLogger(options.logger ?? defaultLoggers.get(node) ?? warningsToStderr);
   // The service's parts count names, groups and their events. Without watchers, they need no log of changes.
-  const parts = await createParts(
-    node,
-    parseServiceOptions({ limits: { watchLog: 1 }, waitForServices }),
-    logger,
-  );
+  const parts = await createParts(node, parseServiceOptions({ limits: { watchLog: 1 }, ...checks }), logger);
   const { readiness, tableFeeds } = parts;
   const metrics = createMetrics(parts, new WebSockets(parts), processMetrics);
   for (const { name } of metrics.getMetricsAsArray())

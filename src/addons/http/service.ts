@@ -117,9 +117,10 @@ export function checkNode(node: ClusterNode): void {
 
 export async function createParts(
   node: ClusterNode,
-  { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens, waitForServices }: ServiceSettings,
+  settings: ServiceSettings,
   logger: ServiceParts["logger"],
 ): Promise<ServiceParts> {
+  const { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens } = settings;
   const clock = systemClock();
   const random = new SystemRandom();
   const opened = new Map<string, Scope>([["default", scopeOf(node)]]);
@@ -127,14 +128,7 @@ export async function createParts(
   const isStrict = hasLeases(node);
   const internals = new Internals(node, await node.scope(SERVICE_SCOPE));
   const relay = new Relay({ node, clock, random, limits });
-  const readiness = await Readiness.create(
-    node,
-    clock,
-    isStrict,
-    secretId(random),
-    relay.process,
-    waitForServices,
-  );
+  const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process, settings);
   void Promise.race([relay.draining, relay.process.exited]).then(() => readiness.leave());
   const sessions = new Sessions({
     gauge: hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined,

@@ -134,6 +134,10 @@ describe("the example program", () => {
     for (const [, name, label] of selected) expect(metrics).toContain(`\n${name}{${label}} `);
   });
 
+  test("the deployment example warns if DATABASE_URL is not set", async () => {
+    await eventually(() => second.app.output.includes("DATABASE_URL is not set"));
+  });
+
   test("the deployment example fails its readiness check but passes liveness if DATABASE_URL is wrong", async () => {
     const DATABASE_URL = `postgres://nobody@127.0.0.1:${await freePort()}/counters`;
     const { app, probe } = await start({ ROLLCALL_CLUSTER: "broken", DATABASE_URL, LINGER_MS: "0" });

@@ -2,11 +2,13 @@ import { get } from "node:http";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type ProbeOptions, type ServiceOptions, startProbes, startService } from "../../../../src/http.ts";
 import { defineService, natsBus, startNode } from "../../../../src/index.ts";
+import { redisLeases } from "../../../../src/redis.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { ServiceProcess } from "../../../support/http/service-process.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
+import { RedisServer } from "../../../support/servers/redis-server.ts";
 
 const TOKEN = "a-token-of-many-characters";
 /** Only sent as headers: the requests go to loopback. */
@@ -68,6 +70,29 @@ test.each([
   await oneIsUnready();
   expect(await probe()).toMatch(/^200/);
   await expect(probe({ waitForServices: "yes" as never })).rejects.toThrow("true or false");
+});
+
+test.each([
+  ["startProbes", startProbes],
+  ["startService", startService],
+])("%s with requireLeases: false is ready without lease servers", async (_, start) => {
+  await using redis = await RedisServer.start();
+  await redis.kill();
+  const leases = redisLeases([redis.url]);
+  await using node = await startNode({ cluster: "probes", bus: natsBus({ servers: nats.url }), leases });
+  await expect(node.strictNames.withLock("job", () => {}, { timeoutMs: 100 })).rejects.toThrow();
+  const probe = async (path: string, options: ProbeOptions = { requireLeases: false }) => {
+    await using server = await start(node, { port: 0, ...options });
+    const response = await fetch(server.url + path);
+    return `${response.status} ${await response.text()}`;
+  };
+  expect(await probe("/readyz", {})).toMatch(/^503.*0 of 1 lease servers/s);
+  expect(await probe("/readyz")).toMatch(/^200.*0 of 1 lease servers/s);
+  // The alert RollcallNoLeaseMajority compares these two.
+  const metrics = await probe("/metrics");
+  expect(metrics).toContain('rollcall_lease_servers{which="reached"} 0');
+  expect(metrics).toContain('rollcall_lease_servers{which="needed"} 1');
+  await expect(probe("/readyz", { requireLeases: "no" as never })).rejects.toThrow("true or false");
 });
 
 describe("startProbes", () => {

@@ -127,7 +127,7 @@ function checkDuplicates(answering: readonly RedisProbe[]): readonly Finding[] {
   });
 }
 
-/** A server that lost its token history can recover it from the others, as long as enough of them still have it. */
+/** A server that lost its token history recovers it from the others. If too few of them still have it, all must answer. */
 function checkLeaseData(probes: readonly RedisProbe[], needed: number): readonly Finding[] {
   const answering = probes.filter(({ info }) => info !== undefined);
   const kept = answering.filter(({ state }) => state === "kept");
@@ -141,16 +141,17 @@ function checkLeaseData(probes: readonly RedisProbe[], needed: number): readonly
     return [
       fail(
         "leases",
-        `${what} Too few others remain, so strict names cannot be used.`,
-        "Stop all nodes for one ttlMs. Then start them with another ROLLCALL_LEASE_NAMESPACE (see docs/redis.md).",
+        `${what} Too few others remain, so strict names cannot be used yet.`,
+        "Make sure that all servers answer. Strict names then return about one ttlMs after a node newer than 0.6.0 uses them.",
       ),
     ];
   }
+  const user = without.length >= needed ? "a node newer than 0.6.0" : "a node";
   return [
     warn(
       "leases",
       what,
-      "They become available again one ttlMs after a node uses them. Find out why they lost their data.",
+      `They become available again about one ttlMs after ${user} uses them, if all servers answer. Find out why they lost their data.`,
     ),
   ];
 }

@@ -94,7 +94,9 @@ function describeQuorum(
 ): string {
   const sentences = [`Not enough lease servers are available: ${reached} of ${servers} (${needed} needed).`];
   if (keptOut > 0) {
-    const when = keptOutMs > 0 ? `in up to ${(keptOutMs / 1_000).toFixed(1)} s` : "soon";
+    // After its guard period, a server may still need the other servers' highest tokens.
+    const afterGuard = reached + keptOut < servers ? "when the other servers answer without errors" : "soon";
+    const when = keptOutMs > 0 ? `in up to ${(keptOutMs / 1_000).toFixed(1)} s` : afterGuard;
     sentences.push(`${keptOut} recently started, lost data or were idle, and will be available ${when}.`);
   }
   if (refusing !== undefined)

@@ -13,6 +13,9 @@ const GUARD_AGE_FACTOR = 3;
  * restarts empty; 3. a majority of A and C would issue 1. So the server gets a floor: the highest token ever stored on N - Q + 1
  * other servers (N servers, majority Q), which include a member of every majority. They are queried **after** the wait is over.
  * Before that, a token that relies on the forgotten vote may still be on its way to them.
+ *
+ * If a majority needs a floor, too few servers know their tokens. The floor is then the highest of their tokens and the wall clock,
+ * from which tokens are proposed. **Every** other server must answer for that, because a silent one may know a higher token.
  */
 export class Recovery {
   readonly #core: QuorumCore;
@@ -55,7 +58,7 @@ export class Recovery {
     else if (this.#firstUseGuards[link.index] === guarded.guard)
       this.#recover(link, guarded.guard, this.#core.proposeToken(), true);
     else if (isOver) this.#findFloor(link, guarded.guard);
-    if (!this.#retryIfInitializing(link)) this.#warnIfUnrecoverable();
+    if (!this.#retryIfInitializing(link)) this.#warnIfMajorityLost();
   }
 
   /** Called when the session on this server was opened or renewed. */
@@ -135,21 +138,28 @@ export class Recovery {
       this.#recover(link, guard, this.#core.proposeToken(), false);
       return;
     }
-    const enough = this.#links.length - this.#core.majority + 1;
     const nowMs = this.#core.now.monotonicMs;
+    const intervalMs = this.#core.times.requestMs / 2;
     // Rate-limit the queries: the other servers may reply that they are guarded too, which would trigger endless queries.
-    if (
-      others.length < enough ||
-      nowMs < (this.#floorQueriedMs[link.index] ?? 0) + this.#core.times.requestMs / 2
-    )
-      return;
+    if (nowMs < (this.#floorQueriedMs[link.index] ?? 0) + intervalMs) return;
     this.#floorQueriedMs[link.index] = nowMs;
+    // The guard period of a server that was only idle may end a moment later. Ask again before waiting requests give up.
+    if (this.#countLost() >= this.#core.majority) link.retrySessionIn(intervalMs + 1);
+    const enough = this.#links.length - this.#core.majority + 1;
+    // Servers that are all empty are initialized together.
+    const areAllEmpty = this.#guards.every((each) => each?.empty === true);
     const tokens: number[] = [];
+    let lost = 0;
     for (const other of others) {
+      // The same guard before and after the query shows that the servers needed their floors at the same time.
+      const before = this.#guards[other.index]?.guard;
       other.send({ kind: "status" }, (reply) => {
         if (reply?.kind === "ready") tokens.push(reply.maxToken);
+        if (reply?.kind === "guarded" && reply.needsFloor && reply.guard === before) lost += 1;
         if (reply?.kind === "ready" && tokens.length === enough) {
           this.#recover(link, guard, Math.max(...tokens), false);
+        } else if (tokens.length < enough && tokens.length + lost === others.length && !areAllEmpty) {
+          this.#recover(link, guard, Math.max(this.#core.proposeToken(), ...tokens), false);
         }
       });
     }
@@ -161,19 +171,24 @@ export class Recovery {
     });
   }
 
-  #warnIfUnrecoverable(): void {
-    const lost = this.#guards.filter(
+  /** Counts the servers that need a floor, except those that this node is initializing. */
+  #countLost(): number {
+    return this.#guards.filter(
       (guard, index) => guard?.needsFloor === true && guard.guard !== this.#firstUseGuards[index],
     ).length;
+  }
+
+  #warnIfMajorityLost(): void {
+    const lost = this.#countLost();
     const isUsed = this.#links.some(
       ({ index, session }) => this.#guards[index]?.empty === false || session !== undefined,
     );
     const isAlone = this.#links.length === 1;
-    const isUnrecoverable = isUsed && !isAlone && lost > this.#links.length - this.#core.majority;
-    if (isUnrecoverable && !this.#hasWarned) {
-      const message = `${lost} of ${this.#links.length} lease servers may have lost their data, so strict names cannot be used. Stop all nodes of the cluster for ttlMs, then start them with another namespace (an option of redisLeases).`;
+    const isMajorityLost = isUsed && !isAlone && lost > this.#links.length - this.#core.majority;
+    if (isMajorityLost && !this.#hasWarned) {
+      const message = `${lost} of ${this.#links.length} lease servers may have lost their data. Strict names return after about one ttlMs, if all servers answer. The next fencing tokens then depend on the nodes' clocks.`;
       for (const { index } of this.#links) this.#core.emit({ kind: "warning", server: index, message });
     }
-    this.#hasWarned = isUnrecoverable;
+    this.#hasWarned = isMajorityLost;
   }
 }

@@ -125,11 +125,12 @@ test("`doctor` detects that a majority of lease servers lost their data, and exp
     expect(code).toBe(1);
     const closed = findings.find(({ what }) => what.includes("strict names cannot be used"));
     expect(closed, lines.join("\n")).toMatchObject({ level: "fail" });
-    expect(closed?.remedy).toContain("ROLLCALL_LEASE_NAMESPACE");
+    expect(closed?.remedy).toContain("Make sure that all servers answer");
   };
   expectClosed(await doctor(variables));
   // The result is the same after a node has connected, and both servers know that they must recover tokens from the
-  // others.
+  // others. The third server refuses scripts, so that the node cannot recover them meanwhile.
+  await c.ask("ACL", "SETUSER", "default", "-eval", "-evalsha");
   await using _ = await startNode({ cluster: "x", bus, leases: redisLeases(urls, { ttlMs: TTL_MS }) });
   for (const server of [a, b]) {
     const needsFloor = () => server.ask("HGET", "rollcall:{default}:state", "needsFloor");

@@ -76,13 +76,14 @@ describe("the startup delay of lease servers", () => {
   });
 
   test("a request fails if the servers are still not ready after their announced delay", () => {
-    const world = new LeaseScenario();
+    const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     world.take(a, "x");
     for (const server of [0, 1]) world.restartServer(server, "lost");
+    world.cutLink(a, 2);
     const first = world.acquire(a, "y", { timeoutMs: 60_000 });
     const beganMs = world.nowMs;
-    expect(world.refused(first)).toMatchObject({ kind: "noQuorum", reached: 1, keptOut: 2, keptOutMs: 0 });
+    expect(world.refused(first)).toMatchObject({ kind: "noQuorum", reached: 0, keptOut: 2, keptOutMs: 0 });
     expect(first.endedMs - beganMs).toBeLessThan(GUARD_MS + TTL_MS / 2);
     const laterMs = world.nowMs;
     const second = world.acquire(a, "y", { timeoutMs: 60_000 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import type { Guarded } from "../../../../src/lease/requests.ts";
+import type { Guarded, LeaseReply } from "../../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../../src/lease/settings.ts";
 import { ScriptedQuorum } from "./scripted-quorum.ts";
 import {
@@ -144,6 +144,33 @@ describe("a wiped lease server", () => {
     script.advance(2_000);
     script.reply(0, "open", guarded({ guard }));
     expect(quorum(script)).toMatchObject({ keptOut: 1, keptOutMs });
+  });
+});
+
+describe("a majority of lease servers that needs a token floor", () => {
+  function queried(...replies: LeaseReply[]): ScriptedQuorum {
+    const script = new ScriptedQuorum(5, false);
+    for (const server of [1, 2]) script.reply(server, "open", guarded());
+    script.reply(0, "open", OVERDUE);
+    for (const [index, reply] of replies.entries()) script.reply(index + 1, "status", reply);
+    return script;
+  }
+  const ready = { kind: "ready", maxToken: 1 } as const;
+
+  test.each([1, 2 ** 52])("the floor is the higher of the clock and token %i", (maxToken) => {
+    const script = queried(guarded(), guarded(), { ...ready, maxToken }, ready);
+    const floor = Math.max(maxToken, 1_000 * script.nowMs);
+    expect(script.open(0, "recover")).toMatchObject([{ request: { floor, first: false } }]);
+    expect(unanswered(script, "recover").slice(1, 3)).toEqual([0, 0]);
+  });
+
+  test.each<[string, LeaseReply]>([
+    ["fails", FAILED],
+    ["has other settings", { kind: "misconfigured", theirs: "other" }],
+    ["has restarted again", guarded({ guard: "another" })],
+    ["has only stalled", guarded({ needsFloor: false, waitMs: 1 })],
+  ])("no floor is sent if a server %s", (_label, reply) => {
+    expect(queried(reply, guarded(), ready, ready).open(0, "recover")).toEqual([]);
   });
 });
 

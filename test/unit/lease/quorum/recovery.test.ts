@@ -105,27 +105,6 @@ describe("recovery from server data loss", () => {
     expect(world.lost(a)).toEqual([]);
   });
 
-  test.each([
-    ["all restart within one TTL", [0, 1, 2], "kept"],
-    ["two of three lose their data", [0, 1], "lost"],
-  ] as const)(
-    "lease servers grant nothing if they may have forgotten fencing tokens: %s",
-    (_what, servers, data) => {
-      const world = new LeaseScenario();
-      const [a, b] = [world.node(0), world.node(1)];
-      const grant = world.take(a, "x");
-      for (const server of servers) {
-        world.restartServer(server, data);
-        world.advanceTimeBy(1_000);
-      }
-      world.advanceTimeBy(3 * TTL_MS);
-      expect(world.holds(a, grant)).toBe(false);
-      expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
-      expect(world.refused(world.lookup(b, "x"))).toMatchObject({ kind: "noQuorum" });
-      expect(world.warnings().filter((message) => message.includes("another namespace"))).not.toEqual([]);
-    },
-  );
-
   test("wiping a running lease server's data does not let another node take a held lease", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
@@ -275,5 +254,73 @@ describe("recovery from server data loss", () => {
     expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 2, needed: 2 });
     world.advanceTimeBy(GUARD_MS + TTL_MS);
     expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
+  });
+});
+
+describe.each([3, 5, 7])("recovery after most of %i lease servers restart", (servers) => {
+  const majority = (servers + 1) / 2;
+
+  function restart(world: LeaseScenario, count: number, data: "kept" | "lost"): void {
+    for (let server = 0; server < count; server += 1) world.restartServer(server, data);
+  }
+
+  /** Returns a cluster without nodes, and its last token, which is a day ahead of the clocks. */
+  function withHighToken(): [LeaseScenario, number] {
+    const world = new LeaseScenario({ servers, nodes: 1 });
+    world.advanceTimeBy(1_000);
+    world.node(0).clock.stepWall(86_400_000);
+    world.advanceTimeBy(TTL_MS);
+    const { token } = world.take(world.node(0), "x");
+    world.advanceTimeBy(100);
+    world.node(0).crash();
+    return [world, token];
+  }
+
+  test.each([
+    [majority, "kept"],
+    [majority, "lost"],
+    [servers, "kept"],
+  ] as const)("strict names return after one guard period (%i servers, data %s)", (count, data) => {
+    const world = new LeaseScenario({ servers });
+    const [a, b] = [world.node(0), world.node(1)];
+    const grant = world.take(a, "x");
+    restart(world, count, data);
+    const restartedMs = world.nowMs;
+    const next = world.granted(world.acquire(b, "x", { wait: true, timeoutMs: GUARD_MS }));
+    expect(world.nowMs - restartedMs).toBeGreaterThan(TTL_MS);
+    expect(world.holds(a, grant)).toBe(false);
+    expect(next.token).toBeGreaterThan(grant.token);
+    expect(world.warnings()).toContainEqual(expect.stringContaining("Strict names return"));
+  });
+
+  test("servers that kept their data exceed their tokens with any clock", () => {
+    const [world, token] = withHighToken();
+    restart(world, servers, "kept");
+    const asked = world.acquire(world.startNode(), "x", { timeoutMs: 2 * TTL_MS });
+    expect(world.granted(asked).token).toBeGreaterThan(token);
+  });
+
+  test("a silent server blocks recovery until it reports its token", () => {
+    const [world, token] = withHighToken();
+    restart(world, servers - 1, "lost");
+    const node = world.startNode();
+    world.cutLink(node, servers - 1);
+    world.advanceTimeBy(5 * TTL_MS);
+    expect(world.refused(world.acquire(node, "x"))).toMatchObject({ kind: "noQuorum", reached: 0 });
+    world.healLink(node, servers - 1);
+    world.advanceTimeBy(2 * TTL_MS);
+    const later = world.startNode();
+    world.cutLink(later, servers - 1);
+    expect(world.take(later, "x").token).toBeGreaterThan(token);
+  });
+
+  test("a new node's first request succeeds if it reaches an idle server last", () => {
+    const [world, token] = withHighToken();
+    restart(world, majority, "lost");
+    world.advanceTimeBy(2 * TTL_MS);
+    const node = world.startNode();
+    world.cutLink(node, servers - 1);
+    world.clock.after(100, () => world.healLink(node, servers - 1));
+    expect(world.granted(world.acquire(node, "x", { timeoutMs: 3 * TTL_MS })).token).toBeGreaterThan(token);
   });
 });

@@ -110,6 +110,11 @@ test.each([
     { reached: 0, needed: 1, keptOut: 1, keptOutMs: 0 },
     "Not enough lease servers are available: 0 of 1 (1 needed). 1 recently started, lost data or were idle, and will be available soon.",
   ],
+  [
+    7,
+    { reached: 2, needed: 4, keptOut: 4, keptOutMs: 0 },
+    "Not enough lease servers are available: 2 of 7 (4 needed). 4 recently started, lost data or were idle, and will be available when the other servers answer without errors. 1 cannot be reached.",
+  ],
 ])(
   "the error for a missing quorum says why lease servers are unavailable (%i-server setup)",
   (servers, quorum, words) => {

@@ -101,10 +101,37 @@ const JUMPS = [
   ),
 ];
 
+/** Most or all servers need a token floor at the same time, and get it from a wall clock. */
+const LOSS = ["MAJORITY_LOSS", "ACQUISITIONS=2"];
+const ANY_CLOCKS = [...LOSS, "ANY_WALL_CLOCKS"];
+const MAJORITY_LOSSES = [
+  holds("majority loss: close wall clocks", ...LOSS, "CRASHES=3"),
+  holds("majority loss: any wall clocks, one holder", ...ANY_CLOCKS, "MAY_FALL", "CRASHES=3"),
+  breaks("tokensRise", "majority loss: any wall clocks, tokens", ...ANY_CLOCKS, "CRASHES=2"),
+  breaks(
+    "canRecover",
+    "majority loss, broken: no floor from the clock",
+    ...LOSS,
+    "NO_CLOCK_FLOOR",
+    "CRASHES=2",
+  ),
+  breaks(
+    "isOnlyHolder",
+    "majority loss, broken: skips the guard period",
+    ...[...LOSS, "CLOCK_FLOOR_SKIPS_GUARD", "MAY_FALL", "CRASHES=2"],
+  ),
+  breaks(
+    "tokensRise",
+    "majority loss, broken: ignores a silent server",
+    ...[...ANY_CLOCKS, "SILENT_COUNTS_AS_LOST", "CRASHES=1"],
+  ),
+];
+
 export const MODEL_RUNS: readonly ModelRun[] = [
   ...SOUND,
   ...BROKEN_CLOCKS,
   ...BROKEN,
   ...JUMPS,
+  ...MAJORITY_LOSSES,
   breaks("tokensRise", "broken: no confirm", "NO_CONFIRM", "ACQUISITIONS=2"),
 ];

@@ -28,7 +28,10 @@ function searchAll(): boolean {
   let wrong = 0;
   printRow("run", "found", "states", "steps", "seconds");
   for (const run of runs) {
-    const found = search(MODEL, run, words.length > 0);
+    const first = search(MODEL, run);
+    // Readable steps need a search without symmetry, which is too large for runs that find nothing.
+    const hasSteps = first.result !== "holds" && first.result !== "incomplete";
+    const found = words.length > 0 && hasSteps ? search(MODEL, run, true) : first;
     const { result, seconds, states, steps } = found;
     printRow(run.name, result, states.toLocaleString("en"), `${steps}`, seconds.toFixed(1));
     for (const step of found.trace) console.log(`  ${step}`);

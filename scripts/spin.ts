@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 /** What the model asserts, by the names that it gives to it. */
-export type Claim = "isOnlyHolder" | "tokensRise" | "isNewToken";
+export type Claim = "isOnlyHolder" | "tokensRise" | "isNewToken" | "canRecover";
 
 /** One search, and what has to come of it. */
 export interface ModelRun {
@@ -35,7 +35,12 @@ const MOST_MEGABYTES = 4_000;
 /** A model in which nobody can do anything breaks no rule either. */
 const LEAST_STATES = 10_000;
 
-const CLAIMS: readonly string[] = ["isOnlyHolder", "tokensRise", "isNewToken"] satisfies readonly Claim[];
+const CLAIMS: readonly string[] = [
+  "isOnlyHolder",
+  "tokensRise",
+  "isNewToken",
+  "canRecover",
+] satisfies readonly Claim[];
 
 /**
  * @param output all that the program which spin has made says of its search

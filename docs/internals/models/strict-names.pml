@@ -10,9 +10,11 @@
  *   JUMPS of a server's clock that it notices (it cannot tell them from a stall);
  * - ALWAYS_CONFIRM: nobody holds a name by one round of requests; CONFIRM_LOWER: late votes with no higher token help to confirm;
  *   ORDER: of which two holders one must have the higher token;
+ * - MAJORITY_LOSS: servers also recover if most of them need a floor; ANY_WALL_CLOCKS: the floor from a wall clock is too low;
+ *   MAY_FALL: a lower token is not an error;
  * - clocks that break their bound: BROKEN_CLOCKS, BROKEN_GUARDS, and MAY_OVERLAP, for two holders are not an error then;
  * - broken on purpose: NAIVE_SESSION, NO_INCARNATION, NO_GUARD, NO_CONFIRM, CONFIRM_LATE, NO_FLOOR, EARLY_FLOOR,
- *   RENEW_AFTER_RESTART, RENEW_EXPIRED, ONE_RENEWAL_ENDS_GUARD;
+ *   RENEW_AFTER_RESTART, RENEW_EXPIRED, ONE_RENEWAL_ENDS_GUARD, NO_CLOCK_FLOOR, CLOCK_FLOOR_SKIPS_GUARD, SILENT_COUNTS_AS_LOST;
  * - SYMMETRY 0, to be able to follow who does what.
  */
 #ifndef RIVALS
@@ -81,6 +83,7 @@ typedef Server {
   unsigned bound : 4;  /* the next token is higher; with one name this is also the highest that it ever stored */
   unsigned read : 3;   /* who has been read for its floor, one bit each */
   unsigned most : 4;   /* what they said */
+  unsigned clock : 4;  /* the least that a wall clock shows after its guard period */
   Link link[2]
 };
 Server server[3];
@@ -105,7 +108,7 @@ unsigned given : 16;  /* all of those, one bit each */
 
 /* Used within one step only. */
 unsigned newToken : 4;
-bit isOnlyHolder, tokensRise, isNewToken;
+bit isOnlyHolder, tokensRise, isNewToken, canRecover;
 
 /* None of the bounds that are used gets that far: nothing is cut off. */
 #define MOST_TOKENS 15
@@ -176,7 +179,9 @@ inline hold(c) {
   node[c].after = latest;
 #endif
   tokensRise = node[c].token > node[c].after;
+#ifndef MAY_FALL
   assert(tokensRise);
+#endif
 #if ORDER != BY_HOLDING
   isNewToken = !(given & (1 << node[c].token));
   assert(isNewToken);
@@ -316,6 +321,10 @@ inline forget(c, s) {
 /* A restart without data. */
 inline crash(s) {
   crashed++;
+#if defined(MAJORITY_LOSS) && !defined(ANY_WALL_CLOCKS)
+  /* Close wall clocks pass this server's tokens during its guard period, but not those that others store meanwhile. */
+  server[s].clock = server[s].bound;
+#endif
   server[s].bound = 0;
   forget(0, s); forget(1, s);
 #ifndef NO_GUARD
@@ -330,7 +339,8 @@ inline outlast(c, s) {
 inline recover(s) {
   if
   :: server[s].guard == NEEDS_FLOOR && server[s].read == 7 - (1 << s) ->
-     server[s].bound = server[s].most; server[s].guard = TAKES_PART; server[s].read = 0; server[s].most = 0
+     server[s].bound = server[s].most; server[s].guard = TAKES_PART; server[s].read = 0; server[s].most = 0;
+     server[s].clock = 0
   :: else
   fi
 }
@@ -389,7 +399,40 @@ inline readFrom(s, other) {
   recover(s)
 }
 /* N - Q + 1 others are both of them. */
-#define READS(s, other) MAY_READ(s) && IS_UP(other) && !(server[s].read & (1 << other)) -> readFrom(s, other)
+#define IS_UNREAD(s, other) (!(server[s].read & (1 << other)))
+#define READS(s, other) MAY_READ(s) && IS_UP(other) && IS_UNREAD(s, other) -> readFrom(s, other)
+
+/* The other server needs a floor too, so a majority does. The wall clock replaces its answer. */
+#ifdef NO_CLOCK_FLOOR
+#define IS_LOST(s) false
+#elif defined(SILENT_COUNTS_AS_LOST)
+#define IS_LOST(s) true
+#else
+#define IS_LOST(s) (!HAS_DATA(s))
+#endif
+#ifdef CLOCK_FLOOR_SKIPS_GUARD
+#define MAY_READ_CLOCK(s) (!HAS_DATA(s))
+#else
+#define MAY_READ_CLOCK(s) MAY_READ(s)
+#endif
+inline readClock(s, other) {
+#ifdef CLOCK_FLOOR_SKIPS_GUARD
+  server[s].guard = NEEDS_FLOOR;
+#endif
+  server[s].read = server[s].read | (1 << other);
+  server[s].most = MAX(server[s].most, server[s].clock);
+  recover(s)
+}
+#define READS_CLOCK(s, other) MAY_READ_CLOCK(s) && IS_LOST(other) && IS_UNREAD(s, other) -> readClock(s, other)
+
+/* Once all guard periods are over, some server that needs a floor can take a step towards it. */
+#define ANY_GUARD_IS(what) (server[0].guard == what || server[1].guard == what || server[2].guard == what)
+#define CAN_READ(s, other) (MAY_READ(s) && IS_UNREAD(s, other) && (IS_UP(other) || IS_LOST(other)))
+inline checkProgress() {
+  canRecover = CAN_READ(0, 1) || CAN_READ(0, 2) || CAN_READ(1, 0) || CAN_READ(1, 2) || CAN_READ(2, 0) || CAN_READ(2, 1);
+  assert(canRecover)
+}
+#define CHECKS_PROGRESS() ANY_GUARD_IS(NEEDS_FLOOR) && !ANY_GUARD_IS(WAITS) && !ANY_GUARD_IS(JUMPED) -> checkProgress()
 
 /*
  * Servers are alike, and so are nodes: of the states that differ only in which is which, one stands for all. They are sorted after
@@ -422,7 +465,7 @@ c_code {
 }
 
 inline settle() {
-  newToken = 0; isOnlyHolder = 0; tokensRise = 0; isNewToken = 0;
+  newToken = 0; isOnlyHolder = 0; tokensRise = 0; isNewToken = 0; canRecover = 0;
 #if SYMMETRY
 #if RIVALS
   c_code { sortNodes(); };
@@ -464,5 +507,10 @@ active proctype world() {
   EACH_SERVER(JUMPS_CLOCK)
   EACH_SERVER(OUTWAITS_JUMP)
   STEP(READS(0, 1)) STEP(READS(0, 2)) STEP(READS(1, 0)) STEP(READS(1, 2)) STEP(READS(2, 0)) STEP(READS(2, 1))
+#ifdef MAJORITY_LOSS
+  STEP(READS_CLOCK(0, 1)) STEP(READS_CLOCK(0, 2)) STEP(READS_CLOCK(1, 0))
+  STEP(READS_CLOCK(1, 2)) STEP(READS_CLOCK(2, 0)) STEP(READS_CLOCK(2, 1))
+  STEP(CHECKS_PROGRESS())
+#endif
   od
 }

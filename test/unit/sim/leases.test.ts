@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { generateLeaseTestPlan } from "../../../tools/sim/leases/generate.ts";
+import { generateMajorityLossPlan } from "../../../tools/sim/leases/majority-losses.ts";
 import { type LeaseFault, type LeaseTestPlan, parseLeaseTestPlan } from "../../../tools/sim/leases/plan.ts";
 import { runLeaseTestPlan } from "../../../tools/sim/leases/run.ts";
 import {
@@ -79,6 +80,16 @@ describe("lease simulation", () => {
     ]) {
       expect([...coveragePoints]).toContain(point);
     }
+  });
+
+  test("lease simulation violates no invariant when most servers lose their data", () => {
+    const results = Array.from({ length: repeated(10) }, (_, seed) =>
+      runLeaseTestPlan(generateMajorityLossPlan(`unit ${seed}`)),
+    );
+    expect(results.filter(({ violation }) => violation !== undefined)).toEqual([]);
+    expect(results.flatMap(({ coveragePoints }) => coveragePoints)).toContain(
+      "a majority is guarded after a restart",
+    );
   });
 
   test("lease simulation gives the same result when repeated, reloaded from a file or traced", () => {

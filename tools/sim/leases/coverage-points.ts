@@ -37,3 +37,8 @@ export const REQUIRED_LEASE_COVERAGE_POINTS: readonly string[] = [
   ...OFTEN_REACHED_COVERAGE_POINTS,
   ...RARELY_REACHED_COVERAGE_POINTS,
 ];
+
+export const REQUIRED_MAJORITY_LOSS_COVERAGE_POINTS: readonly string[] = [
+  ...OFTEN_REACHED_COVERAGE_POINTS,
+  "a majority is guarded after a restart",
+];

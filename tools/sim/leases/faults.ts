@@ -73,7 +73,10 @@ export class LeaseFaultInjector {
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
-        if (!this.#canAnotherServerLoseData()) return;
+        if (!this.#isNextLossInMinority()) {
+          if (this.#testPlan.majorityLosses === undefined) return;
+          this.#options.recordCoverage("a majority is guarded after a restart");
+        }
         world.triggeredFaultKinds.add(fault.kind);
         this.#options.recordCoverage(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.eraseAllData();
@@ -90,8 +93,8 @@ export class LeaseFaultInjector {
     }
   }
 
-  /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
-  #canAnotherServerLoseData(): boolean {
+  /** Tokens are independent of wall clocks only while the servers that have not recovered yet are a minority. */
+  #isNextLossInMinority(): boolean {
     const { servers } = this.#cluster;
     const recovering = servers.filter(({ isReady }) => !isReady).length;
     return recovering + 1 <= (servers.length - 1) / 2;

@@ -124,6 +124,11 @@ export const leaseTestPlanSchema = z
      * different tokens.
      */
     areClocksSound: z.boolean(),
+    /**
+     * If set, any number of servers may lose their data at a time. `close`: the nodes' wall clocks differ by less than
+     * `ttlMs`.
+     */
+    majorityLosses: z.object({ wallClocks: z.enum(["close", "any"]) }).optional(),
     /** The start of quiescence: no faults and no new operations after this time. */
     restAtMs: millisecondsSchema,
     operations: z.array(operationSchema),

@@ -19,6 +19,7 @@ import {
   INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
   INVARIANT_LEASE_REQUESTS_COMPLETE,
 } from "./invariants.ts";
+import { mayTokensFall } from "./majority-losses.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { describeLeaseOperation, describeLeaseSideEffect, LeaseTraceWriter } from "./trace-lines.ts";
 
@@ -139,7 +140,8 @@ class LeaseSimulationRun {
         [...this.#pendingCommands.keys()].join(),
       );
     this.#checkLeasesCanBeAcquired();
-    if (!this.#testPlan.areClocksSound) return;
+    // The history identifies each lease by its token.
+    if (!this.#testPlan.areClocksSound || mayTokensFall(this.#testPlan)) return;
     for (const [name, unexplained] of this.#leaseHistory.linearizabilityViolations())
       this.#throwInvariantViolation(INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
@@ -221,7 +223,7 @@ class LeaseSimulationRun {
       { beganMs, endedMs: this.elapsedMs, token },
       this.#testPlan.areClocksSound,
     );
-    if (broken !== undefined)
+    if (broken !== undefined && !mayTokensFall(this.#testPlan))
       this.#throwInvariantViolation(
         INVARIANT_FENCING_TOKENS_INCREASE,
         `${name}: ${node.leaseOwnerId} is granted ${token}: ${broken}`,
@@ -252,7 +254,9 @@ class LeaseSimulationRun {
     const isHeld = node.stateMachine.remainingMs(name, claim, node.now()) > 0;
     const command = node.nextCommandId();
     const beganMs = this.elapsedMs;
-    const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.fencingToken === token);
+    const holding = [...(this.#heldLeases.get(name) ?? [])].find(
+      (each) => each.node === node && each.acquireRequestId === claim,
+    );
     if (isHeld && holding !== undefined) this.#heldLeases.get(name)?.delete(holding);
     const before = this.#cluster.onSideEffect;
     this.#cluster.onSideEffect = (from, effect) => {

@@ -24,9 +24,12 @@ export const MOVES_WORKLOAD = "moves";
 export const SENDS_WORKLOAD = "sends";
 export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
+/** Its plans have the format, and the `workload` field, of lease plans. */
+const LOSSES_WORKLOAD = "losses";
 export const SIMULATION_WORKLOADS = [
   CLUSTER_WORKLOAD,
   LEASES_WORKLOAD,
+  LOSSES_WORKLOAD,
   OBJECTS_WORKLOAD,
   CHANNELS_WORKLOAD,
   SERVICES_WORKLOAD,

@@ -29,9 +29,13 @@ import { generateFullNodeTestPlan } from "../full-node/plans/generate.ts";
 import { generateNetworkTestPlan } from "../full-node/plans/generate-network.ts";
 import { generateTopicTestPlan } from "../full-node/plans/generate-topics.ts";
 import { runFullNodeSimulation } from "../full-node/run.ts";
-import { REQUIRED_LEASE_COVERAGE_POINTS } from "../leases/coverage-points.ts";
+import {
+  REQUIRED_LEASE_COVERAGE_POINTS,
+  REQUIRED_MAJORITY_LOSS_COVERAGE_POINTS,
+} from "../leases/coverage-points.ts";
 import { LEASE_DIAGRAM_CONFIG } from "../leases/diagram-config.ts";
 import { generateLeaseTestPlan } from "../leases/generate.ts";
+import { generateMajorityLossPlan } from "../leases/majority-losses.ts";
 import { type LeaseTestPlan, parseLeaseTestPlan } from "../leases/plan.ts";
 import { runLeaseTestPlan } from "../leases/run.ts";
 import { LEASE_SHRINK_STEPS } from "../leases/shrink-steps.ts";
@@ -77,6 +81,7 @@ export const CLUSTER_SIMULATOR_NAMES = ["machine", "shell", "network", "topics"]
 export type SimulatorName =
   | (typeof CLUSTER_SIMULATOR_NAMES)[number]
   | "leases"
+  | "losses"
   | "objects"
   | "channels"
   | "services"
@@ -96,6 +101,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly topics: Simulator<TestPlan>;
   /** The lease protocol that strict names are built on. */
   readonly leases: Simulator<LeaseTestPlan>;
+  /** Like `leases`, but most or all lease servers restart or lose their data together. */
+  readonly losses: Simulator<LeaseTestPlan>;
   /** Objects with one owner per key, on whole nodes. */
   readonly objects: Simulator<ObjectTestPlan>;
   /** Watches, history and live objects, on whole nodes with model clients. */
@@ -164,6 +171,17 @@ export const SIMULATORS: SimulatorsByName = {
     shrinkSteps: LEASE_SHRINK_STEPS,
     diagramConfig: LEASE_DIAGRAM_CONFIG,
     requiredCoveragePoints: REQUIRED_LEASE_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
+  losses: {
+    name: "losses",
+    cliArguments: ["--workload", "losses"],
+    runPlan: runLeaseTestPlan,
+    generatePlan: generateMajorityLossPlan,
+    parsePlan: parseLeaseTestPlan,
+    shrinkSteps: LEASE_SHRINK_STEPS,
+    diagramConfig: LEASE_DIAGRAM_CONFIG,
+    requiredCoveragePoints: REQUIRED_MAJORITY_LOSS_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
   },
   objects: {
@@ -257,7 +275,7 @@ export function callWithNamedSimulator<T>(
   if (name === "services") return use(SIMULATORS.services);
   if (name === "channels") return use(SIMULATORS.channels);
   if (name === "objects") return use(SIMULATORS.objects);
-  return name === "leases" ? use(SIMULATORS.leases) : use(SIMULATORS[name]);
+  return name === "leases" || name === "losses" ? use(SIMULATORS[name]) : use(SIMULATORS[name]);
 }
 
 /**

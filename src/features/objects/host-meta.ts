@@ -54,6 +54,8 @@ export interface HostMeta {
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
   readonly holdsSends?: true;
+  /** Set while the host answers `COMPARE`: its store is built in, and has answered. Missing for nodes up to 0.6.0. */
+  readonly comparesStores?: true;
   /** Bitmap of the shards for which the host has handed-over states, but not the name. Missing if none, and for nodes up to 0.5.0. */
   readonly inTransit?: Uint8Array;
 }
@@ -65,6 +67,10 @@ export function hasInTransit({ meta }: HostView, shard: number): boolean {
 
 export function holdsSends({ meta }: HostView): boolean {
   return (meta as HostMeta).holdsSends === true;
+}
+
+export function comparesStores({ meta }: HostView): boolean {
+  return (meta as HostMeta | undefined)?.comparesStores === true;
 }
 
 export function hasEndedBacklog({ meta }: HostView): boolean {

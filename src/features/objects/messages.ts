@@ -77,6 +77,8 @@ export type HostRequest =
    * sender's duties for all of them. Only for hosts that advertise `holdsSends`.
    */
   | readonly [kind: typeof HELD, queueId: number, adopts: boolean]
+  /** Asks the host to claim a key of `StoreComparison`. The reply's value is true if it has. Only for hosts with `comparesStores`. */
+  | readonly [kind: typeof COMPARE, rank: number]
   | StateChunk;
 
 /**
@@ -99,6 +101,7 @@ export const PROBE = 4;
 export const UNWATCH = 5;
 export const STATES = 6;
 export const HELD = 7;
+export const COMPARE = 8;
 
 /** Special method name that only starts the object. Hosts that do not know it reply that there is no such method. */
 export const WAKE = "";
@@ -161,6 +164,7 @@ export function readRequest(message: unknown): HostRequest {
     const isCall = kind === CALL && isMethod && Array.isArray(chain) && hasValidId && hasValidQueue;
     if (isCall && (typeof key === "string" || Array.isArray(key))) return message as unknown as HostRequest;
     if (kind === HELD && typeof key === "number") return [HELD, key, method === true];
+    if (kind === COMPARE && typeof key === "number") return [COMPARE, key];
     if (kind === REPORT) return [REPORT, key === true];
     const isChunk = id === undefined || (id instanceof Uint8Array && Number.isSafeInteger(args));
     if (kind === STATES && typeof key === "string" && Number.isSafeInteger(method) && isChunk)

@@ -6,6 +6,7 @@ import { continueCycleSearch } from "../deadlock-detector.ts";
 import { BACKLOG_ENDED } from "../host-meta.ts";
 import {
   type CallRequest,
+  COMPARE,
   CYCLE,
   type CycleSearch,
   FIND,
@@ -37,6 +38,7 @@ import type { Ownership } from "./shards/ownership.ts";
 import { SentBackCalls } from "./shards/sent-back-calls.ts";
 import type { StateRequests } from "./states/state-requests.ts";
 import { reportWithStore } from "./store/store-check.ts";
+import type { StoreComparison } from "./store/store-comparison.ts";
 import { beforeTimeoutInStoreWait } from "./store/store-wait.ts";
 
 interface RequestHost extends ObjectTableHost {
@@ -53,6 +55,7 @@ export interface RequestParts {
   readonly placement: Placement;
   readonly handover: Handover;
   readonly states: StateRequests;
+  readonly comparison: StoreComparison | undefined;
   departure(): Departure | undefined;
   shardOf(key: Key): number;
   isOwnedElsewhere(shard: number): boolean;
@@ -84,6 +87,7 @@ export class HostRequests {
       return [VALUE, undefined];
     }
     if (request[0] === REPORT) return this.#report(request[1] === true);
+    if (request[0] === COMPARE) return this.#parts.comparison?.claimForPeer(request[1]) ?? [VALUE, false];
     if (request[0] === HELD) return this.#host.sends.oldestOf(request[1], request[2]);
     if (request[0] === STATES) return this.#parts.states.receive(request, context);
     const { type } = this.#host;

@@ -42,6 +42,10 @@ export function memoryObjects(): ObjectStore {
   return new MemoryObjects();
 }
 
+export function isMemoryStore(store: ObjectStore): boolean {
+  return store instanceof MemoryObjects;
+}
+
 class MemoryObjects implements ObjectStore {
   /** One claim counter for all objects, so that forgetting an object cannot cause a `turn` to be reused. */
   #turn = 0n;

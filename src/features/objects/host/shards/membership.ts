@@ -1,3 +1,4 @@
+import type { Pid } from "../../../../kernel/ids.ts";
 import { backgroundOf, type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
 import type { Process } from "../../../../runtime/types.ts";
 import type { Cluster } from "../../cluster.ts";
@@ -12,6 +13,7 @@ import {
 import { bitsOf } from "../../shards.ts";
 import { LostHosts } from "../../states/lost-hosts.ts";
 import type { HostSettings } from "../host-settings.ts";
+import { isComparable, StoreComparison } from "../store/store-comparison.ts";
 import { StoreProbe } from "../store/store-probe.ts";
 
 /** Ownership changes within this window are published in one update. */
@@ -19,6 +21,11 @@ const PUBLISH_DELAY_MS = 2;
 /** How often to check that this node can run strict objects, and how long it may be disconnected from the bus. */
 const CHECK_MS = 1_000;
 const MAX_OFFLINE_MS = 10_000;
+
+const STRICT_DIFFERS =
+  "The hosts of an object type disagree on strict, so an object can run twice. Give all of them the same definition.";
+const STORED_DIFFERS =
+  "Only some hosts of an object type have a store, so objects lose their states when they move. Give all of them the same store.";
 
 export interface MembershipHost {
   readonly cluster: Cluster;
@@ -33,6 +40,8 @@ export interface MembershipHost {
 export class HostMembership {
   /** Undefined if the type has no store. */
   readonly storeProbe: StoreProbe | undefined;
+  /** Undefined unless the type has a built-in store. */
+  readonly storeComparison: StoreComparison | undefined;
   readonly #host: MembershipHost;
   readonly #settings: HostSettings;
   readonly #process: Process;
@@ -49,6 +58,8 @@ export class HostMembership {
   #sends: SendsStage | undefined;
   #drainMs: number | undefined;
   #hasLeft = false;
+  /** The current hosts whose settings were compared with this one's. */
+  #checked = new Set<Pid>();
   /** The shard of each batch of states that is in transit on this host. */
   readonly #inTransit: number[] = [];
 
@@ -70,6 +81,10 @@ export class HostMembership {
     };
     this.storeProbe =
       client && new StoreProbe({ cluster, type, client, signal: this.closing, onChanged, ...peers });
+    this.storeComparison =
+      client !== undefined && isComparable(client.store)
+        ? new StoreComparison({ cluster, type, store: client.store, pid: process.pid, signal: this.closing })
+        : undefined;
     this.#standsBy = this.#mustStandBy;
     // The node may stop without draining first.
     void process.exited.then(() => this.#closing.abort());
@@ -121,6 +136,8 @@ export class HostMembership {
 
   onHostsChanged(): void {
     this.storeProbe?.onHostsChanged();
+    this.storeComparison?.onHostsChanged();
+    this.#checkSettings();
     if (this.#standsBy === this.#mustStandBy) return;
     this.#standsBy = !this.#standsBy;
     this.#publish();
@@ -168,6 +185,21 @@ export class HostMembership {
     this.#host.cluster.leave(this.#group, this.#process);
   }
 
+  /** `node.host` refuses settings that differ from a known host's, but hosts that start together do not know each other yet. */
+  #checkSettings(): void {
+    const { cluster } = this.#host;
+    const { definition, store, type } = this.#settings;
+    const hosts = cluster.hosts(this.#group).filter(({ node }) => node !== cluster.id);
+    for (const host of hosts) {
+      const meta = this.#checked.has(host.pid) ? undefined : hostMetaOf(host);
+      if (meta === undefined) continue;
+      const details = { object: type, node: host.node };
+      if (meta.strict !== (definition.strict === true)) cluster.logger.warn(details, STRICT_DIFFERS);
+      if (meta.isStored !== (store !== undefined)) cluster.logger.warn(details, STORED_DIFFERS);
+    }
+    this.#checked = new Set(hosts.map(({ pid }) => pid));
+  }
+
   get #isAble(): boolean {
     return this.#isAvailable && !this.#standsBy && !this.closing.aborted;
   }
@@ -211,6 +243,9 @@ export class HostMembership {
       ...(this.#sends !== undefined && { sends: this.#sends }),
       ...(this.#drainMs !== undefined && { drainMs: this.#drainMs }),
       ...(this.storeProbe?.takesKey === true && { takesProbeKey: true }),
+      ...(this.storeComparison !== undefined &&
+        !this.awaitsStore &&
+        !this.closing.aborted && { comparesStores: true }),
     };
   }
 

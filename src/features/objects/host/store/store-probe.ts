@@ -13,7 +13,7 @@ import { isDamage } from "../../stores/damage.ts";
 import { TAKES_ANY_KEY } from "../../stores/id.ts";
 
 /** The key that a probe claims. It never gets a state, so no listing or export shows it. */
-const PROBE_KEY = "rollcall.store-probe";
+export const PROBE_KEY = "rollcall.store-probe";
 /** A store that takes longer than this counts as silent. */
 const PATIENCE_MS = 1_000;
 const RETRY_MS = { first: 100, last: 2_000 } as const;

@@ -160,3 +160,12 @@ test.each([
   world.isConnected = true;
   expect(await isAble(1_000)).toBe(true);
 });
+
+test("a host warns once about a peer that disagrees on strict", () => {
+  const { cluster, membership } = setUp({}, undefined, [hostView("peer", { strict: true })]);
+  membership.onHostsChanged();
+  membership.onHostsChanged();
+  expect(cluster.logger.warn.mock.calls).toEqual([
+    [{ object: "t", node: "peer" }, expect.stringContaining("disagree on strict")],
+  ]);
+});

@@ -5,7 +5,16 @@ import { HostResolver } from "../../clients/nats/host-resolver.ts";
 import { checkNatsOptions } from "../../clients/nats/options.ts";
 import { negotiateTls } from "../../clients/nats/tls.ts";
 import { connectTo, probeServer } from "../../drivers/jetstream/connect.ts";
-import { checkVersion, planFor, planOf, warnOfVersion } from "../../drivers/jetstream/stream.ts";
+import { ONE_SITE_ADVICE } from "../../drivers/jetstream/errors.ts";
+import {
+  checkVersion,
+  locateStream,
+  planFor,
+  planOf,
+  streamElsewhereWarning,
+  warnOfVersion,
+} from "../../drivers/jetstream/stream.ts";
+import { countStreams } from "../../drivers/jetstream/stream-probe.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { waitAtMost } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
@@ -100,13 +109,29 @@ export async function checkJetstream(
   }
   try {
     const manager = await connection.jetstreamManager({ timeout: REPLY_TIMEOUT_MS, checkAPI: false });
-    await manager.getAccountInfo();
-    const stream = `rollcall-lease-${environment.leaseNamespace ?? "default"}`;
-    const isUsed = await manager.streams.info(stream).then(
-      () => true,
-      () => false,
-    );
-    const { replicas } = planFor(planOf("", environment.leaseReplicas), connection.info?.cluster);
+    const plan = planOf(environment.leaseNamespace ?? "default", environment.leaseReplicas);
+    const { replicas, stream } = planFor(plan, connection.info?.cluster);
+    const probeStream = async () => (await countStreams(connection, plan, 1)) > 0;
+    const found = await locateStream(manager, plan, probeStream).catch(async () => {
+      // JetStream may be enabled although this user cannot look up the stream.
+      await manager.getAccountInfo();
+      return "missing" as const;
+    });
+    if (found === "elsewhere") {
+      const level = environment.leases === undefined ? "warn" : "fail";
+      return {
+        findings: [leaseFinding(level, streamElsewhereWarning(plan), "See docs/jetstream.md.")],
+        isUsed: false,
+      };
+    }
+    const isUsed = found !== "missing";
+    if (isUsed && (await countStreams(connection, plan, 2)) > 1) {
+      const what = `A second stream ${stream} exists beyond a leaf connection. If nodes use both, a name can have two holders.`;
+      const remedy =
+        "Stop all nodes, delete one stream, and give all nodes the servers of the other for their leases.";
+      // A node that joined the unused stream would end the leases of the other.
+      return { findings: [warn("leases", what, remedy)], isUsed: false };
+    }
     const versionWarning = warnOfVersion(connection.info?.version ?? "", replicas);
     const findings = [
       ok(
@@ -125,8 +150,8 @@ export async function checkJetstream(
     const what = `Cannot use JetStream: ${messageOf(error)}`;
     const remedy =
       environment.leases === undefined
-        ? "Enable JetStream, or set REDIS_URLS."
-        : "Enable JetStream on the servers and for the account.";
+        ? `${ONE_SITE_ADVICE}. Enable JetStream, or set REDIS_URLS.`
+        : `${ONE_SITE_ADVICE}. Enable JetStream on the servers and for the account.`;
     // This is a failure only if JetStream was configured explicitly. Otherwise strict names may not be needed.
     return {
       findings: [

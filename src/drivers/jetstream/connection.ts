@@ -25,6 +25,7 @@ import {
   type StreamSpec,
   warnOfVersion,
 } from "./stream.ts";
+import { countStreams } from "./stream-probe.ts";
 
 export interface ConnectionSettings {
   readonly nats: NatsSettings;
@@ -44,6 +45,8 @@ interface ConnectionHandlers {
   onMessage(message: LogMessage): void;
   /** Called when the stream has rejected the message published with this id. */
   onRefused(id: number, refusal: JetstreamFailure): void;
+  /** Called when the stream has rejected a part of a snapshot, although it accepts entries. */
+  onPartRefused(refusal: JetstreamFailure): void;
   /**
    * Called when the NATS user lacks a permission.
    * @param operation `publish` or `subscription`
@@ -53,6 +56,9 @@ interface ConnectionHandlers {
 }
 
 const CONTROL_STATUS_CODE = 100;
+
+/** The id under which all parts of snapshots are published. No entry has it. */
+const PART_ID = -1;
 
 /**
  * One connection to one NATS server. Any failure of the connection, or of its log consumer, ends it. The client never reconnects,
@@ -69,6 +75,8 @@ export class JetstreamConnection {
   #manager: JetStreamManager | undefined;
   #lastMessageMs: number;
   #lastDelivered = 0;
+  #maxStoredBytes = Number.POSITIVE_INFINITY;
+  #acceptsEntries = true;
   #cancelWatch: Cancel = () => undefined;
   #hasEnded = false;
 
@@ -113,6 +121,11 @@ export class JetstreamConnection {
     return this.#lastMessageMs + silentMs <= clock.now().monotonicMs;
   }
 
+  /** The size of the largest message that both the server and the stream accept. */
+  get maxMessageBytes(): number {
+    return Math.min(this.#client.info?.max_payload ?? Number.POSITIVE_INFINITY, this.#maxStoredBytes);
+  }
+
   async checkStream(): Promise<StreamCheck> {
     const { silentMs } = this.#settings;
     const plan = planFor(this.#settings.plan, this.#client.info?.cluster);
@@ -120,7 +133,11 @@ export class JetstreamConnection {
     if (fault !== undefined) return { kind: "refused", message: fault };
     const manager = await this.#client.jetstreamManager({ checkAPI: false, timeout: silentMs });
     this.#manager = manager;
-    const greeting = await findStream(manager, plan);
+    const greeting = await findStream(
+      manager,
+      plan,
+      async () => (await countStreams(this.#client, plan, 1)) > 0,
+    );
     const warning = warnOfVersion(this.#client.info?.version ?? "", plan.replicas);
     if (greeting.kind === "refused" || warning === undefined) return greeting;
     return { ...greeting, warnings: [...greeting.warnings, warning] };
@@ -129,6 +146,7 @@ export class JetstreamConnection {
   /** Starts consuming the log at sequence number `first`, for as long as the connection lasts. */
   async read({ config }: StreamInfo, first: number): Promise<void> {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
+    if (config.max_msg_size > 0) this.#maxStoredBytes = config.max_msg_size;
     this.#client.subscribe(`${inbox}.log`, { callback: (_error, message) => this.#deliver(message) });
     this.#client.subscribe(`${inbox}.ack.*`, { callback: (_error, message) => this.#onPublishAck(message) });
     const consumer = {
@@ -156,19 +174,17 @@ export class JetstreamConnection {
 
   /**
    * Publishes immediately.
-   * @param id passed to `onRefused` if the stream rejects the message. Without it, a rejection is not reported.
+   * @param id passed to `onRefused` if the stream rejects the entry. Omit it for a part.
    */
-  publish(kind: LogMessage["kind"], data: Uint8Array, id?: number): void {
+  publish(kind: LogMessage["kind"], data: Uint8Array, id = PART_ID): void {
     const { bucket, inbox } = this.#settings;
     if (this.#hasEnded || this.#client.isClosed()) return;
-    const reply = id === undefined ? {} : { reply: `${inbox}.ack.${id}` };
     try {
-      this.#client.publish(`rollcall-lease.${bucket}.${kind}`, data, reply);
+      this.#client.publish(`rollcall-lease.${bucket}.${kind}`, data, { reply: `${inbox}.ack.${id}` });
     } catch (error) {
       // For example, the message is too large. Report it asynchronously, because the caller is still sending.
-      if (id === undefined) return;
       this.#settings.clock.endOfTurn(() => {
-        if (!this.#hasEnded) this.#handlers.onRefused(id, refusalOf(error));
+        if (!this.#hasEnded) this.#onRefused(id, refusalOf(error));
       });
     }
   }
@@ -275,7 +291,14 @@ export class JetstreamConnection {
       message.headers?.code === NO_RESPONDERS
         ? { description: "the stream has no leader", code: NO_RESPONDERS }
         : readAcknowledgement(Buffer.from(message.data).toString());
-    if (refusal !== undefined) this.#handlers.onRefused(id, refusal);
+    if (id !== PART_ID) this.#acceptsEntries = refusal === undefined;
+    if (refusal !== undefined) this.#onRefused(id, refusal);
+  }
+
+  #onRefused(id: number, refusal: JetstreamFailure): void {
+    if (id !== PART_ID) this.#handlers.onRefused(id, refusal);
+    // A stream that rejects everything usually recovers, and has its own warning if it does not.
+    else if (this.#acceptsEntries && refusal.code !== NO_RESPONDERS) this.#handlers.onPartRefused(refusal);
   }
 }
 

@@ -25,6 +25,15 @@ export function isFull({ code }: JetstreamFailure): boolean {
   return code === STORE_FAILED || code === ACCOUNT_FULL || SERVER_FULL.has(code);
 }
 
+/** True if the error means that this server offers the account no JetStream. */
+export function isDisabled({ code }: JetstreamFailure): boolean {
+  return code === NO_RESPONDERS || code === 10_039 || code === 10_076;
+}
+
+/** Precedes advice that would create a second stream if an operator followed it at each site. */
+export const ONE_SITE_ADVICE =
+  "If NATS has leaf connections, give all nodes the servers of one site for their leases";
+
 export function refusalOf(error: unknown): JetstreamFailure {
   const errorText = messageOf(error);
   if (!(error instanceof NatsError)) return { description: errorText, code: undefined };
@@ -52,13 +61,12 @@ export function readAcknowledgement(answer: string): JetstreamFailure | undefine
 }
 
 /** Returns advice for the operator on how to fix the error. */
-export function remedyFor({ code }: JetstreamFailure, { replicas, stream }: StreamSpec): string {
+export function remedyFor(failure: JetstreamFailure, { replicas, stream }: StreamSpec): string {
+  const { code } = failure;
   if (SERVER_FULL.has(code)) return "Free disk space on the servers, or raise max_file_store";
+  if (isDisabled(failure))
+    return `${ONE_SITE_ADVICE}. Enable JetStream on the servers and for the account. A majority of the servers must be running. A server with a full disk disables JetStream until it is restarted`;
   switch (code) {
-    case NO_RESPONDERS:
-    case 10_039:
-    case 10_076:
-      return "Enable JetStream on the servers and for the account. A majority of the servers must be running. A server with a full disk disables JetStream until it is restarted";
     case ACCOUNT_FULL:
       return "Delete data of this account, or raise its limits for JetStream";
     case STORE_FAILED:
@@ -70,10 +78,12 @@ export function remedyFor({ code }: JetstreamFailure, { replicas, stream }: Stre
     case 10_026:
     case 10_027:
       return "Raise the limits of the account for JetStream. It needs one stream, and one consumer for each node";
+    case 10_054:
+      return `Raise max_msg_size of the stream ${stream}`;
     case 10_065:
       return `Another stream uses the subjects of ${stream}. Use another bucket`;
     case 10_074:
-      return `Use a cluster of ${replicas} NATS servers, or replicas: 1`;
+      return `${ONE_SITE_ADVICE}. Use a cluster of ${replicas} NATS servers, or replicas: 1`;
     case 10_113:
       return "The account needs a size limit for each stream. Set the option maxBytes of jetstreamLeases() (ROLLCALL_LEASE_MAX_BYTES)";
     case 10_120:

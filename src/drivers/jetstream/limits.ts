@@ -72,6 +72,12 @@ export const REFUSAL_BACKOFF_MS = { first: 20, last: 500 } as const;
 /** Timeout for the initial read of the log, in milliseconds. */
 export const CATCH_UP_TIMEOUT_MS = 60_000;
 
+/** How long a stream beyond a leaf connection may take to answer, in milliseconds. Without any subscriber, there is no wait. */
+export const STREAM_PROBE_MS = 1_500;
+
+/** How often that stream must answer before a node reports it. A local stream that is being created or deleted can answer once. */
+export const STREAM_PROBES = 2;
+
 /** How long closing waits for pending writes, in milliseconds. A hung server must not block it. */
 export const CLOSE_TIMEOUT_MS = 1_000;
 

@@ -183,6 +183,7 @@ export class JetstreamLink {
     const connection = await JetstreamConnection.open(server, settings, {
       onMessage: (message) => this.#read(session, message),
       onRefused: (id, refusal) => this.#onRefused(session, id, refusal),
+      onPartRefused: (refusal) => this.#warnings.onPartRefused(refusal),
       onForbidden: (operation, subject) => this.#onForbidden(session, operation, subject),
       onEnd: (reason) => this.#onFailed(session, reason),
     });
@@ -321,7 +322,7 @@ export class JetstreamLink {
     if (note === undefined) return;
     if (reader.isForked) {
       this.#warnings.warn(
-        "The servers have different copies of the lease log. No strict names can be registered until ttlMs has passed.",
+        "The servers have different copies of the lease log. No strict names can be registered until ttlMs has passed. If NATS has leaf connections, run rollcall doctor to check for a second stream.",
       );
     }
     this.#publish(session, 0, note);

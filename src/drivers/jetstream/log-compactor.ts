@@ -1,3 +1,4 @@
+import { SNAPSHOT_PART_BYTES } from "../../lease/codec/limits.ts";
 import type { JetstreamConnection } from "./connection.ts";
 import { type JetstreamFailure, refusalOf, remedyFor, STORE_FAILED } from "./errors.ts";
 import type { LogReader } from "./log-reader.ts";
@@ -27,10 +28,12 @@ export class LogCompactor {
   }
 
   writeSnapshot(reader: LogReader): void {
-    const { author, warnings, connection } = this.#options;
-    const parts = encodeSnapshot(reader.snapshot(), author);
+    const { warnings, connection } = this.#options;
+    const parts = this.#encode(reader);
     if (parts === undefined)
-      warnings.warn("There are too many leases for a snapshot. The lease log keeps growing.");
+      warnings.warn(
+        `There are too many leases for a snapshot. The lease log keeps growing. Use fewer strict names or less metadata, or raise max_payload and max_msg_size if they are below ${SNAPSHOT_PART_BYTES}.`,
+      );
     for (const part of parts ?? []) connection.publish("part", part);
   }
 
@@ -75,7 +78,12 @@ export class LogCompactor {
    */
   #isStuck(reader: LogReader): boolean {
     if (!Number.isFinite(reader.maxStreamBytes) || !this.#options.isHanging()) return false;
-    const bytes = Buffer.concat(encodeSnapshot(reader.snapshot(), this.#options.author) ?? []).length;
+    const bytes = Buffer.concat(this.#encode(reader) ?? []).length;
     return bytes > 0 && bytes < reader.maxStreamBytes / 2;
+  }
+
+  #encode(reader: LogReader): readonly Uint8Array[] | undefined {
+    const { author, connection } = this.#options;
+    return encodeSnapshot(reader.snapshot(), author, connection.maxMessageBytes);
   }
 }

@@ -35,6 +35,14 @@ export class LogWarnings {
     this.#refusedSinceMs = undefined;
   }
 
+  /** Called when the stream has rejected a part of a snapshot. */
+  onPartRefused(refusal: JetstreamFailure): void {
+    if (!this.#refusals.allows("part", this.#clock.now().monotonicMs)) return;
+    this.#emit(
+      `Cannot write a snapshot, so the lease log keeps growing: ${refusal.description}. ${remedyFor(refusal, this.#plan)}.`,
+    );
+  }
+
   /** Called when the stream has rejected an entry. This is usually temporary, so it warns only after a grace period. */
   onRefused(refusal: JetstreamFailure): void {
     const nowMs = this.#clock.now().monotonicMs;

@@ -36,10 +36,14 @@ export interface WholeSnapshot extends Snapshot {
   readonly bytes: number;
 }
 
+/** MessagePack's header for binary data grows from 2 bytes to at most 5. */
+const LENGTH_GROWTH_BYTES = 3;
+
 /** @returns the snapshot's parts in publishing order, or undefined if it is too large */
 export function encodeSnapshot(
   { at, dump, mark }: Snapshot,
   author: string,
+  maxMessageBytes = Number.POSITIVE_INFINITY,
 ): readonly Uint8Array[] | undefined {
   const { data, guard, uses } = dump;
   const { configuration, floor, maxToken, queues, seenMs, sessions, sweepAt, votes } = data;
@@ -51,11 +55,14 @@ export function encodeSnapshot(
     uses.map(({ author: by, keptAt, number, session }) => [session, by, keptAt, number]),
     ...markFields(mark),
   ]);
-  const count = Math.ceil(body.length / SNAPSHOT_PART_BYTES);
-  if (count > MAX_SNAPSHOT_PARTS) return undefined;
+  const id = `${author} ${at}`;
+  const empty = pack([id, at, MAX_SNAPSHOT_PARTS, MAX_SNAPSHOT_PARTS, new Uint8Array()]);
+  const partBytes = Math.min(SNAPSHOT_PART_BYTES, maxMessageBytes - empty.length - LENGTH_GROWTH_BYTES);
+  const count = Math.ceil(body.length / partBytes);
+  if (partBytes <= 0 || count > MAX_SNAPSHOT_PARTS) return undefined;
   return Array.from({ length: count }, (_, index) => {
-    const part = body.subarray(index * SNAPSHOT_PART_BYTES, (index + 1) * SNAPSHOT_PART_BYTES);
-    return pack([`${author} ${at}`, at, index, count, part]);
+    const part = body.subarray(index * partBytes, (index + 1) * partBytes);
+    return pack([id, at, index, count, part]);
   });
 }
 

@@ -7,7 +7,8 @@ import {
   type StreamConfig,
   type StreamInfo,
 } from "nats";
-import { refusalOf, remedyFor } from "./errors.ts";
+import { isDisabled, refusalOf, remedyFor } from "./errors.ts";
+import { STREAM_PROBES } from "./limits.ts";
 
 /** The result of checking the server and the stream on a new connection. */
 export type StreamCheck =
@@ -75,10 +76,43 @@ export function checkVersion(version: string): string | undefined {
   return `The server runs nats-server ${name}. Upgrade it to ${OLDEST_VERSION.join(".")} or later.`;
 }
 
+export function streamElsewhereWarning({ stream }: StreamSpec): string {
+  return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }). Only a separate cluster may use another bucket.`;
+}
+
+/**
+ * @param probe resolves to true if a stream of the plan's name receives this client's entries
+ * @returns `elsewhere` if the stream exists, but not in the JetStream of this server
+ */
+export async function locateStream(
+  manager: JetStreamManager,
+  plan: StreamSpec,
+  probe: () => Promise<boolean>,
+): Promise<StreamInfo | "missing" | "elsewhere"> {
+  for (let answers = 0; ; answers += 1) {
+    try {
+      return await manager.streams.info(plan.stream, { deleted_details: true });
+    } catch (error) {
+      const refusal = refusalOf(error);
+      if (refusal.code !== STREAM_NOT_FOUND && !isDisabled(refusal)) throw error;
+      if (answers === STREAM_PROBES) return "elsewhere";
+      if (await probe()) continue;
+      if (isDisabled(refusal)) throw error;
+      return "missing";
+    }
+  }
+}
+
 /** Finds or creates the stream, and checks that its configuration cannot lose entries. */
-export async function findStream(manager: JetStreamManager, plan: StreamSpec): Promise<StreamCheck> {
+export async function findStream(
+  manager: JetStreamManager,
+  plan: StreamSpec,
+  probe: () => Promise<boolean>,
+): Promise<StreamCheck> {
   try {
-    const info = await findOrCreate(manager, plan);
+    const found = await locateStream(manager, plan, probe);
+    if (found === "elsewhere") return { kind: "refused", message: streamElsewhereWarning(plan) };
+    const info = found === "missing" ? await createStream(manager, plan) : found;
     const fault = checkStreamConfig(info.config, plan);
     if (fault !== undefined) return { kind: "refused", message: `The stream ${plan.stream} ${fault}.` };
     return { kind: "ready", info, warnings: plan.replicas === 1 ? [SINGLE_REPLICA_WARNING] : [] };
@@ -89,19 +123,13 @@ export async function findStream(manager: JetStreamManager, plan: StreamSpec): P
   }
 }
 
-async function findOrCreate(manager: JetStreamManager, plan: StreamSpec): Promise<StreamInfo> {
-  const find = (): Promise<StreamInfo> => manager.streams.info(plan.stream, { deleted_details: true });
-  try {
-    return await find();
-  } catch (error) {
-    if (refusalOf(error).code !== STREAM_NOT_FOUND) throw error;
-  }
+async function createStream(manager: JetStreamManager, plan: StreamSpec): Promise<StreamInfo> {
   try {
     return await manager.streams.add(configOf(plan));
   } catch (error) {
     // Another node has just created the stream with different settings, such as another `maxBytes`.
     if (refusalOf(error).code !== STREAM_DIFFERS) throw error;
-    return find();
+    return manager.streams.info(plan.stream, { deleted_details: true });
   }
 }
 

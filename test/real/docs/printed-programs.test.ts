@@ -454,6 +454,10 @@ follow(
     await reader.save("app.mjs");
     for (const file of ["shop.mjs", "buy.mjs"]) await saveFrom(FIRST_APP, file, reader);
     await reader.run("npx esbuild");
+    const withoutStore = reader.shell("node app.mjs");
+    expect(await withoutStore.ended()).toBe(1);
+    expect(withoutStore.output).toContain("Error: Set DATABASE_URL");
+    reader.env["STATES_DIR"] = "./states";
     reader.env["PROBE_PORT"] = "0";
     const deploy = async (file: string, signal: NodeJS.Signals): Promise<void> => {
       const port = await freePort();

@@ -143,7 +143,7 @@ const SCENARIOS: readonly Scenario[] = [
   },
   {
     samples: [["guides/deploy", "// app.mjs"]],
-    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    given: 'void (process.env.STATES_DIR = "./states", setTimeout(() => process.emit("SIGTERM"), 2_000))',
     prints: "drained",
   },
 ];

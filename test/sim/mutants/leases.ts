@@ -1,6 +1,7 @@
 import {
   INVARIANT_AT_MOST_ONE_LEASE_HOLDER,
   INVARIANT_FENCING_TOKENS_INCREASE,
+  INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED,
   INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
 } from "../../../tools/sim/leases/invariants.ts";
 import type { Mutant } from "./mutant.ts";
@@ -194,5 +195,30 @@ export const LEASES: readonly Mutant[] = [
       INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
     ],
     seeds: 320,
+  },
+  {
+    name: "leases: after a majority loss, no server gets a floor",
+    tier: "losses",
+    edits: [{ file: `${QUORUM}/recovery.ts`, find: "lost += 1;", replace: "lost += 0;" }],
+    detectedBy: [INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED],
+    seeds: 50,
+  },
+  {
+    name: "leases: after a majority loss, empty servers skip their guard period",
+    tier: "losses",
+    edits: [
+      {
+        file: `${QUORUM}/recovery.ts`,
+        find: "else if (isOver) this.#findFloor",
+        replace: "else if (isOver || this.#countLost() >= this.#core.majority) this.#findFloor",
+      },
+      {
+        file: `${QUORUM}/recovery.ts`,
+        find: "proposeToken(), ...tokens), false);",
+        replace: "proposeToken(), ...tokens), true);",
+      },
+    ],
+    detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
+    seeds: 200,
   },
 ];

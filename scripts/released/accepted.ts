@@ -16,20 +16,8 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
     "unrelated calls succeed while sends overload an object twofold":
       "The new warning of an overloaded object comes before that of the first refused send.",
   },
-  "test/unit/lease/quorum/recovery.test.ts": {
-    "lease servers grant nothing if they may have forgotten fencing tokens*":
-      "Strict names now return after most lease servers restart.",
-  },
-  "test/unit/lease/quorum/guard-period.test.ts": {
-    "a request fails if the servers are still not ready after their announced delay":
-      "Its two restarted servers now recover, so the request succeeds.",
-  },
   "test/real/cli/doctor.test.ts": {
     "`doctor` detects that a majority of lease servers lost their data, and explains the fix":
       "The remedy is no longer another namespace.",
-  },
-  "test/real/tools/sim.test.ts": {
-    'the simulator rejects the invalid command-line arguments ["--workload","moon"], and prints its usage':
-      "The message lists one more workload.",
   },
 };

@@ -148,13 +148,16 @@ export async function callsOfType(node: ClusterNode, type: string): Promise<Type
   };
 }
 
-/** Returns the singletons that belong to no family, sorted by name. */
-export function singletonsOf({ groups }: Pick<ClusterNode, "groups">): readonly SingletonView[] {
+/** Returns the singletons sorted by name. The jobs of families are included only with `withFamilies`. */
+export function singletonsOf(
+  { groups }: Pick<ClusterNode, "groups">,
+  { withFamilies = false } = {},
+): readonly SingletonView[] {
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];
     const shared = groups.sharedMembers<Partial<CandidateStatus> | undefined>(group);
-    if (shared.some(({ meta }) => meta?.family !== undefined)) return [];
+    if (!withFamilies && shared.some(({ meta }) => meta?.family !== undefined)) return [];
     const members = [...shared].sort((one, other) => compareText(one.node, other.node));
     return {
       name,

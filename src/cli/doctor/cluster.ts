@@ -9,6 +9,7 @@ import { leaseTtlOf, openLeases } from "../leases.ts";
 import { oneOffName } from "../open-node.ts";
 import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
 import { checkObjects } from "./objects.ts";
+import { checkStrictJobs } from "./strict-jobs.ts";
 import { TopicCheck } from "./topics.ts";
 
 /** Timeouts for joining the cluster and for reaching the lease servers, and how long to listen to other nodes. */
@@ -73,6 +74,7 @@ export async function checkCluster(
       ...(withLeases ? [checkLeaseQuorum(reach)] : []),
       ...checkSingletons(node),
       ...checkFamilies(node),
+      ...(await checkStrictJobs(node)),
       ...checkObjects(await objectTypesOf(node, { checkStores: true }), leaseTtlOf(environment)),
       ...(await topics.finish()),
     );
@@ -96,6 +98,10 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
           "Give this user the permissions in docs/nats.md, for the name of its node (--node).",
         )
       : warn("bus", bus, "Check the log of the NATS server.");
+  }
+  if (typeof details["strictName"] === "string") {
+    const holder = `${JSON.stringify(details["strictName"])} on ${details["node"]}`;
+    return warn("leases", `${holder}: ${message}`, 'See "Strict names" in docs/guides/troubleshooting.md.');
   }
   const warning = details["warning"];
   if (typeof warning === "string") {

@@ -32,3 +32,16 @@ export const RETRY_MS = { first: 10, last: 250 } as const;
 
 /** The maximum number of leases in one page of a listing, so that a page does not block the event loop at either end. */
 export const MAX_PAGE_ROWS = 2_048;
+
+/**
+ * The check that a peer uses the same lease servers. A node asks each peer at most `maxTries` times, `pauseMs` apart. After
+ * `maxEarlyTries`, it asks only about a lease that has outlasted a pause, so that short locks cannot use up all tries. A node runs
+ * at most `maxLookups` lookups for its peers at a time, each for at most `lookupMs`.
+ */
+export const SERVER_CHECK = {
+  maxTries: 10,
+  maxEarlyTries: 4,
+  pauseMs: 1_000,
+  maxLookups: 1_024,
+  lookupMs: 2_000,
+} as const;

@@ -139,6 +139,26 @@ test("`doctor` detects that a majority of lease servers lost their data, and exp
   expectClosed(await doctor(variables));
 });
 
+test("`doctor` names a strict singleton that another cluster holds", async () => {
+  await using nats = await NatsServer.start();
+  await using redis = await RedisServer.start();
+  const start = (cluster: string) =>
+    startNode({
+      cluster,
+      bus: natsBus({ servers: nats.url }),
+      leases: redisLeases(redis.url),
+      logger: { debug() {}, info() {}, warn() {}, error: console.error },
+    });
+  await using staging = await start("staging");
+  await using shop = await start("shop");
+  await staging.singleton("billing", () => {}, { strict: true }).ready({ timeoutMs: 30_000 });
+  shop.singleton("billing", () => {}, { strict: true });
+  const { lines } = await doctor({ NATS_URL: nats.url, REDIS_URLS: redis.url, ROLLCALL_CLUSTER: "shop" });
+  expect(lines.join("\n")).toContain(
+    `warn leases: "billing" on ${staging.id}: A strict name is held in another cluster`,
+  );
+});
+
 test("`doctor` detects missing NATS permissions and a max_payload that is too small", async () => {
   const template = /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/nats.md", "utf8"))?.[0] ?? "";
   const user = (name: string, permissions: string) => `{ user: "${name}", password: "p", ${permissions} }`;

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { RELEASE } from "../../../scripts/released/accepted.ts";
 import { createPubSub, defineObject, defineService, natsBus, startNode } from "../../../src/index.ts";
+import { DISAGREEMENT } from "../../support/disagreements.ts";
 import { WAIT_TIMEOUT_MS } from "../../support/eventually.ts";
 import { describeUnless } from "../../support/optional.ts";
 import { buildRelease, whyNoRelease } from "../../support/package/released-build.ts";
@@ -34,9 +35,11 @@ async function expectCleanDeploy(...release: string[]): Promise<void> {
     clearInterval(feed);
     return client.stop();
   });
+  const started: NodeProcess[] = [];
   const start = async (...build: string[]) => {
     const node = new NodeProcess("a busy node", PROGRAM, ["busy", nats.url, redis.url, ...build]);
     onTestFinished(() => node[Symbol.asyncDispose]());
+    started.push(node);
     await node.saw("busy");
     return node;
   };
@@ -61,6 +64,7 @@ async function expectCleanDeploy(...release: string[]): Promise<void> {
   isDeploying = false;
   await Promise.all(users);
   expect(failures).toEqual([]);
+  for (const { stderr } of started) expect(stderr).not.toMatch(DISAGREEMENT);
   expect(totals.sort((a, b) => a - b)).toEqual(totals.map((_, index) => index + 1));
 }
 

@@ -3,6 +3,7 @@ import { RELEASE } from "../../../scripts/released/accepted.ts";
 import { defineService, natsBus, startNode } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
 import { redisLeases } from "../../../src/redis.ts";
+import { DISAGREEMENT } from "../../support/disagreements.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../support/eventually.ts";
 import { describeUnless } from "../../support/optional.ts";
 import { buildRelease, whyNoRelease } from "../../support/package/released-build.ts";
@@ -49,20 +50,26 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
     namespace = task.id;
   });
 
-  async function start(version: Version, store: "JetStream" | "Redis" = "JetStream") {
+  async function start(version: Version, store: "JetStream" | "Redis" | "none" = "JetStream") {
     const library = versions[version];
+    const warnings: unknown[] = [];
     const node = await library.startNode({
       cluster: "mixed",
       bus: library.natsBus({ servers: nats.url }),
       leases:
-        store === "Redis"
-          ? library.redisLeases(redis.url, { namespace })
-          : library.jetstreamLeases({ servers: nats.url, replicas: 1 }),
-      logger: { debug() {}, info() {}, warn() {}, error: console.error },
+        store === "none"
+          ? undefined
+          : store === "Redis"
+            ? library.redisLeases(redis.url, { namespace })
+            : library.jetstreamLeases({ servers: nats.url, replicas: 1 }),
+      logger: { debug() {}, info() {}, warn: (_, message) => warnings.push(message), error: console.error },
       failureDetection: { discoveryMs: 50 },
       limits: { callMs: WAIT_TIMEOUT_MS },
     });
-    onTestFinished(() => node.stop());
+    onTestFinished(async () => {
+      await node.stop();
+      expect(warnings.join("\n")).not.toMatch(DISAGREEMENT);
+    });
     return node;
   }
 
@@ -150,6 +157,25 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
       await eventually(() => b.nodes().every(({ id }) => id !== a.id));
       expect(await shop.order(1)).toEqual({ version: second, count: 1 });
     });
+
+    test.each(["JetStream", "Redis"] as const)(
+      `a ${second} node reads the largest metadata on %s`,
+      async (store) => {
+        const [a, b] = [await start(first, store), await start(second, store)];
+        // A node without lease servers gets the holder's server check too.
+        const plain = await start(second, "none");
+        await eventually(() => a.nodes().length === 3);
+        const meta = "m".repeat(8_192 - 3);
+        await expect(a.strictNames.register("large", a.spawn(), { meta: `${meta}m` })).rejects.toMatchObject({
+          limit: "metadataBytes",
+        });
+        await a.strictNames.register("large", a.spawn(), { ...WAIT, meta });
+        expect(await b.strictNames.lookup("large")).toMatchObject({ meta });
+        await eventually(() => a.stats().pendingCalls === 0);
+        for (const node of [a, b, plain])
+          expect(node.stats().messages).toMatchObject({ malformed: 0, unasked: 0, unknown: 0 });
+      },
+    );
 
     test.each(["JetStream", "Redis"] as const)(
       `a ${second} node finds and inherits a strict name on %s`,

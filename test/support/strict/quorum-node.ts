@@ -112,6 +112,7 @@ export class QuorumNode implements AsyncDisposable {
         });
         return;
       }
+      case "blocked":
       case "warning":
         return;
       default:

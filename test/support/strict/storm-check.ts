@@ -1,6 +1,7 @@
 import { expect } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";
+import { DISAGREEMENT } from "../disagreements.ts";
 import { eventually } from "../eventually.ts";
 import type { Worker } from "../worker/worker-client.ts";
 import { FaultInjector } from "./fault-injector.ts";
@@ -32,8 +33,11 @@ export async function runAndCheckStorm(
   const { cluster, settings } = fixture;
   const names = Array.from({ length: fixture.names }, (_, index) => `name-${index}`);
   const { requestMs } = leaseTimes(settings);
-  const begin = (worker: Worker): Promise<void> =>
-    worker.node.beginStrictWork({ resource: resource.port, names, seed, sureMs: requestMs / 2 });
+  const workers: Worker[] = [];
+  const begin = (worker: Worker): Promise<void> => {
+    workers.push(worker);
+    return worker.node.beginStrictWork({ resource: resource.port, names, seed, sureMs: requestMs / 2 });
+  };
   const injector = new FaultInjector(fixture, { random: new SeededRandom(seed), onStarted: begin });
   await Promise.all(cluster.running.map(begin));
   do await injector.injectFor(seconds * 1_000);
@@ -55,4 +59,5 @@ export async function runAndCheckStorm(
       await worker.node.strictRelease(name);
     }
   }
+  expect(workers.flatMap((worker) => worker.seen("log", ({ text }) => DISAGREEMENT.test(text)))).toEqual([]);
 }

@@ -3,6 +3,7 @@ import { natsBus, startNode } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { RandomPicker } from "../../../../tools/sim/plans/random-picker.ts";
 import { programOf } from "../../../programs/program.ts";
+import { DISAGREEMENT } from "../../../support/disagreements.ts";
 import { pause } from "../../../support/eventually.ts";
 import { Ledger } from "../../../support/objects/ledger.ts";
 import { OsProcess } from "../../../support/processes/os-process.ts";
@@ -40,7 +41,12 @@ test.concurrent.each([
     const draw = new RandomPicker(new SeededRandom(SEED));
     await using nats = await NatsServer.start();
     await using store = await start();
-    const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, store.url]);
+    const started: OsProcess[] = [];
+    const run = (name: string): OsProcess => {
+      const host = new OsProcess([programOf(PROGRAM), name, nats.url, store.url]);
+      started.push(host);
+      return host;
+    };
     const hosts = ["one", "two", "three"].map((name) => ({ name, process: run(name) }));
     await using caller = await startNode({
       cluster: "ledgers",
@@ -100,6 +106,7 @@ test.concurrent.each([
       isOver = true;
       await load;
       expect(failures).toEqual([]);
+      for (const { output } of started) expect(output).not.toMatch(DISAGREEMENT);
       for (const [key, all] of outcomesByKey) {
         const entries = await caller.object(Ledger, key, { timeoutMs: CALL_MS }).entries();
         expect(new Set(entries).size).toBe(entries.length);

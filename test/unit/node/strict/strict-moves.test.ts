@@ -38,7 +38,7 @@ test(
       }
       clearInterval(timer);
       await sim.sleep(500);
-      expect(got.length).toBeGreaterThan(sent / 2);
+      expect(got.length).toBeGreaterThan(sent / 4);
       expect(got).toEqual([...new Set(got)].sort((one, other) => one - other));
       expect(got.length + b.stats().messages.undelivered).toBe(sent);
     }),

@@ -112,7 +112,7 @@ export function checkInfo(info: string, dependsOnDisk = false): ServerCheck {
   if (fields.get("role") === "slave") {
     return refused(
       "The server is a replica",
-      "Use its primary, or make it a primary with `REPLICAOF NO ONE`",
+      "Use its primary, or make it a primary with `REPLICAOF NO ONE` and delete the lease keys that it has copied",
     );
   }
   const policy = fields.get("maxmemory_policy");

@@ -126,7 +126,8 @@ export class JetstreamConnection {
     return Math.min(this.#client.info?.max_payload ?? Number.POSITIVE_INFINITY, this.#maxStoredBytes);
   }
 
-  async checkStream(): Promise<StreamCheck> {
+  /** @param wasElsewhere true if the stream is known to be at another site, which may be down now */
+  async checkStream(wasElsewhere = false): Promise<StreamCheck> {
     const { silentMs } = this.#settings;
     const plan = planFor(this.#settings.plan, this.#client.info?.cluster);
     const fault = checkVersion(this.#client.info?.version ?? "");
@@ -136,7 +137,7 @@ export class JetstreamConnection {
     const greeting = await findStream(
       manager,
       plan,
-      async () => (await countStreams(this.#client, plan, 1)) > 0,
+      async () => wasElsewhere || (await countStreams(this.#client, plan, 1)) > 0,
     );
     const warning = warnOfVersion(this.#client.info?.version ?? "", plan.replicas);
     if (greeting.kind === "refused" || warning === undefined) return greeting;

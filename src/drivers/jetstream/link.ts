@@ -56,6 +56,7 @@ export class JetstreamLink {
   readonly #dependencies: LinkDependencies;
   readonly #settings: LinkSettings;
   readonly #plan: StreamSpec;
+  #streamSite: "here" | "elsewhere" | undefined;
   readonly #warnings: LogWarnings;
   readonly #servers: ServerFinder;
   #hasFlowControl = true;
@@ -197,12 +198,14 @@ export class JetstreamLink {
       isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
       isHanging: () => session.staleReplies.hasTimedOut(this.#dependencies.clock.now().monotonicMs),
     });
-    const greeting = await connection.checkStream();
+    const greeting = await connection.checkStream(this.#streamSite === "elsewhere");
     if (this.#session !== session) return;
     if (greeting.kind === "refused") {
+      if (greeting.isElsewhere) this.#streamSite ??= "elsewhere";
       connection.fail(greeting.message);
       return;
     }
+    this.#streamSite = "here";
     this.#handlers.onConnecting();
     for (const warning of greeting.warnings) this.#warnings.warn(warning);
     const { first_seq, last_seq } = greeting.info.state;

@@ -14,7 +14,7 @@ import { STREAM_PROBES } from "./limits.ts";
 export type StreamCheck =
   | { readonly kind: "ready"; readonly info: StreamInfo; readonly warnings: readonly string[] }
   /** The stream is not usable now. Usually an operator must act, and the message says how. */
-  | { readonly kind: "refused"; readonly message: string };
+  | { readonly kind: "refused"; readonly message: string; readonly isElsewhere?: true };
 
 export interface StreamSpec {
   readonly stream: string;
@@ -111,7 +111,8 @@ export async function findStream(
 ): Promise<StreamCheck> {
   try {
     const found = await locateStream(manager, plan, probe);
-    if (found === "elsewhere") return { kind: "refused", message: streamElsewhereWarning(plan) };
+    if (found === "elsewhere")
+      return { kind: "refused", message: streamElsewhereWarning(plan), isElsewhere: true };
     const info = found === "missing" ? await createStream(manager, plan) : found;
     const fault = checkStreamConfig(info.config, plan);
     if (fault !== undefined) return { kind: "refused", message: `The stream ${plan.stream} ${fault}.` };

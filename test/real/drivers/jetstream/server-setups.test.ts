@@ -75,6 +75,20 @@ test.concurrent.each([
   },
 );
 
+test.concurrent("a node at the leaf creates no second stream while the hub is down", async () => {
+  const { hub, leaf } = await startSites();
+  await member(hub, "a");
+  await propagate(hub, leaf);
+  const peer = ownPeer(leaf, "b");
+  await eventually(() => peer.warnings.length > 0);
+  await hub.kill();
+  const { client, streams } = await adminOf(leaf);
+  const lookups = client.subscribe(`$JS.API.STREAM.INFO.${STREAM}`, { callback() {} });
+  // An attempt asks at most three times, so a whole one has ended by then.
+  await eventually(() => lookups.getReceived() > 6 || peer.isConnected(0));
+  await expect(streams.info(STREAM)).rejects.toThrow("not found");
+});
+
 test.concurrent("doctor reports a stream at another site, and a second stream", async () => {
   const { hub, leaf } = await startSites();
   const config = { name: STREAM, subjects: ["rollcall-lease.default.>"] };

@@ -28,12 +28,27 @@ export const MAX_RESEND_BYTES = 128 * 1024;
  */
 export const REMOTE_COMMAND_BYTES = 4_096;
 
-/** Replies cached per requesting node, in case a reply is lost and the request is retried. */
-export const MAX_CACHED_REPLIES = 4_096;
+/** Registrations per requesting node that can still be withdrawn, and withdrawals that are kept for a node that is down. */
+export const MAX_WITHDRAWABLE = 4_096;
+
+/** Memory of one scope for the answers that other nodes may ask for again. Beyond this the oldest is forgotten. */
+export const MAX_ANSWER_BYTES = 32 * 1024 * 1024;
+
+/** Bytes that an answer counts against `MAX_ANSWER_BYTES`. It contains neither the name nor metadata. */
+export const ANSWER_BYTES = 256;
+
+/** Size of a peer's bitmap of finished requests, in words of 32 bits. A request that a million others have overtaken fails. */
+export const MAX_FINISHED_WORDS = 32_768;
+
+/** Maximum answers that one request acknowledges singly. The next requests acknowledge the rest. */
+export const MAX_ACKS_PER_REQUEST = 16;
+
+/** Down nodes beyond `MAX_DOWN_NODES` whose last request number is remembered, so that their commands do not run again. */
+export const MAX_FORGOTTEN_NODES = 8_192;
 
 /**
- * Number of down nodes for which abandoned requests and completed registrations are remembered, so that they can be withdrawn if
- * the node returns. Beyond this, the node that went down first is forgotten.
+ * Number of down nodes for which answers, abandoned requests and completed registrations are remembered, in case the node
+ * returns. Beyond this, the node that went down first is forgotten.
  */
 export const MAX_DOWN_NODES = 64;
 

@@ -1,5 +1,5 @@
 import type { Linked, LinkedList } from "../../kernel/collections/linked-list.ts";
-import type { Pid } from "../../kernel/ids.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { OpenClaim } from "../arbiter/claimer.ts";
 import type { Command, Outcome } from "../messages.ts";
 
@@ -41,4 +41,19 @@ export function shareRefusal(task: Task, holder: Pid): void {
 /** Returns the process that a command names, if any. */
 export function targetOf(command: Command): Pid | undefined {
   return command.kind === "transfer" ? command.to : command.kind === "update" ? undefined : command.pid;
+}
+
+/** True if the command may have run, but its node no longer knows the answer. */
+export function isForgotten(outcome: Outcome): boolean {
+  return outcome.kind === "nodeDown" && outcome.leaving === false;
+}
+
+/** True if a transfer failed because the holder's node declared the target's node down. */
+export function hasLostTarget(outcome: Outcome, target: NodeId): boolean {
+  return outcome.kind === "nodeDown" && outcome.node === target && outcome.leaving === undefined;
+}
+
+/** A table key for a command's process and name. */
+export function keyOf(command: Command): string {
+  return `${targetOf(command)} ${command.name}`;
 }

@@ -14,7 +14,8 @@ const SKIPPED = [
   "ArbiterMembership.#unapplied",
   "RecentEnds",
   "SeenClashes",
-  "RemoteCommands.#incoming[].answered",
+  "RemoteCommands.#incoming[].withdrawable",
+  "AnswerCache",
 ];
 /** State that is kept for a down node, in case it returns. */
 const FOR_DOWN_NODES = [

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { CLAIMS_PER_TIMEOUT, MAX_CACHED_REPLIES, MAX_RESEND_BYTES } from "../../../src/global/limits.ts";
+import { CLAIMS_PER_TIMEOUT, MAX_RESEND_BYTES } from "../../../src/global/limits.ts";
 import { MIN_RETRY_MS } from "../../../src/kernel/time/retry-delay.ts";
 import { NameCluster, TICK_MS } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
@@ -241,17 +241,15 @@ test("a name request that is resent while it runs is executed once", () => {
   expect([cluster.count("request"), cluster.count("response")]).toEqual([3, 1]);
 });
 
-test("the cache of replies for duplicate name requests keeps only the latest replies", () => {
+test("a name request of a 0.6.0 node is not executed again after thousands of later ones", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const command = { kind: "unregister", name: "x", pid: undefined } as const;
   const receive = (request: number) =>
-    a.receive(b.id, { kind: "request", scope: "default", request, command });
+    a.receive(b.id, { kind: "request", scope: "default", request, command, acks: undefined });
   cluster.loses = ({ message }) => message.kind === "response";
-  for (let request = 1; request <= MAX_CACHED_REPLIES + 1; request += 1) receive(request);
+  for (let request = 1; request <= 5_000; request += 1) receive(request);
   const pid = a.hold("x");
-  receive(2);
-  expect(a.holder("x")).toBe(pid);
   receive(1);
-  expect(a.holder("x")).toBeUndefined();
+  expect(a.holder("x")).toBe(pid);
 });

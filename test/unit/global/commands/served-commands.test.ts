@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { RemoteCommands } from "../../../../src/global/commands/remote-commands.ts";
-import { MAX_CACHED_REPLIES, MAX_DOWN_NODES, REMOTE_COMMAND_BYTES } from "../../../../src/global/limits.ts";
+import { MAX_DOWN_NODES, MAX_WITHDRAWABLE, REMOTE_COMMAND_BYTES } from "../../../../src/global/limits.ts";
 import type { Command, Outcome, RequestMessage } from "../../../../src/global/messages.ts";
 import { makePid, type NodeId } from "../../../../src/kernel/ids.ts";
 import { ByteBudget } from "../../../../src/kernel/memory/byte-budget.ts";
@@ -34,7 +34,7 @@ function setUp() {
     remote.tick(nowMs);
     return context.sent.length;
   };
-  const retained = () => retainedBy(remote, ["FakeNameContext", "RemoteCommands.#owner"]);
+  const retained = () => retainedBy(remote, ["FakeNameContext", "RemoteCommands.#owner", "AnswerCache"]);
   return { budget, context, finish, owner, receive, remote, retained, tick };
 }
 
@@ -89,10 +89,10 @@ test("when too many peers are down, the earliest one can no longer cancel its na
 
 test("a node sends a reconnected peer cancellations for only the newest of very many failed requests", () => {
   const { context, remote, tick } = setUp();
-  for (let count = 0; count <= MAX_CACHED_REPLIES; count += 1) remote.request(a, REGISTER, 0, () => {});
+  for (let count = 0; count <= MAX_WITHDRAWABLE; count += 1) remote.request(a, REGISTER, 0, () => {});
   remote.peerDown(a);
   remote.peerUp(a);
-  expect([tick(0), context.sentTo(a)[0]]).toMatchObject([MAX_CACHED_REPLIES, { request: 2 }]);
+  expect([tick(0), context.sentTo(a)[0]]).toMatchObject([MAX_WITHDRAWABLE, { request: 2 }]);
 });
 
 test("a name request to a distant node is first resent after four round trips, then less often", () => {

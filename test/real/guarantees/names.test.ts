@@ -239,6 +239,22 @@ describe("with nodes that hang", () => {
   });
 });
 
+test("an unregister whose answer a disconnect has lost spares the next holder (guarantee A6)", async () => {
+  const node = { failureDetection: { ...FAST_FAILURE_DETECTION, busGraceMs: 60_000 } };
+  await using pair = await WorkerCluster.start(2, { proxied: true, node });
+  const [owner, caller] = pair.workers;
+  await caller.node.register("once", await owner.node.spawn());
+  pair.proxy(caller).holdReplies();
+  const unregistered = caller.node.unregister("once", { timeoutMs: 60_000 });
+  await agree([owner], (worker) => holderOf(worker, "once"), undefined);
+  pair.proxy(caller).cut();
+  await pair.sees([owner], [owner]);
+  const next = await owner.node.spawn();
+  await owner.node.register("once", next);
+  pair.proxy(caller).heal();
+  expect([await unregistered, await holderOf(owner, "once")]).toEqual([true, next]);
+});
+
 interface Racer {
   readonly worker: Worker;
   readonly pid: Pid;

@@ -24,8 +24,8 @@ function cutOff(cluster: NameCluster, meanwhile = () => {}): void {
   declareDown(a, b.id);
   meanwhile();
   cluster.loses = () => false;
+  b.step((nowMs) => b.scope.peerRejoined(a.id, nowMs));
   cluster.heal();
-  b.act((nowMs) => b.scope.peerRejoined(a.id, nowMs));
   cluster.run(1_000);
 }
 

@@ -118,6 +118,12 @@ export const NAME_PROBE_EVERY_MS = 100;
 /** Number of most recent local exit reasons that are kept for monitors created after the exit. */
 export const MAX_EXIT_REASONS = 10_000;
 
+/** Number of most recent small errors that are kept whole for those monitors. */
+export const MAX_WHOLE_ERRORS = 100;
+
+/** Maximum estimated memory of an error that is kept whole. */
+export const WHOLE_ERROR_BYTES = 65_536;
+
 /** Number of most recent node-down causes that are kept for monitors created after the node went down. */
 export const MAX_DOWN_CAUSES = 4_096;
 

@@ -2,6 +2,7 @@ import { messageOf } from "../kernel/errors/errors.ts";
 import { MalformedError } from "../kernel/errors/malformed.ts";
 import { quote } from "../kernel/errors/quote.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
+import { copyString } from "../kernel/validation/text.ts";
 import { Value } from "../kernel/values/value.ts";
 import { bytes, causeIn, type Field, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
 
@@ -74,6 +75,43 @@ const wireReason = oneOf({
  * very long. Its stack and cause are omitted: only the caller of a failed call receives those.
  */
 export const exitReason: Field<ExitReason> = wireReason;
+
+/** Estimated memory of the objects that make up an `ErrorSummary`. */
+const SUMMARY_BYTES = 400;
+
+/** An exit reason that keeps only what other nodes see of its error. The original can refer to any amount of memory. */
+export class ErrorSummary {
+  /** Lets the logs of all scopes and the table of ended processes share one summary. */
+  static readonly #byReason = new WeakMap<object, ErrorSummary>();
+  readonly kind = "error";
+  readonly #wire: WireError;
+
+  private constructor(error: unknown) {
+    const { errorName, message, code, thrown } = wireError.read(thrownError.write(error));
+    // A slice of a string or buffer would keep the whole in memory.
+    this.#wire = {
+      errorName: copyString(errorName),
+      message: copyString(message),
+      code: code && copyString(code),
+      thrown: thrown && new Uint8Array(thrown),
+    };
+  }
+
+  static of(reason: { readonly error: unknown }): ErrorSummary {
+    const summary = ErrorSummary.#byReason.get(reason) ?? new ErrorSummary(reason.error);
+    ErrorSummary.#byReason.set(reason, summary);
+    return summary;
+  }
+
+  get error(): unknown {
+    return fromWire(this.#wire);
+  }
+
+  /** Its estimated memory. */
+  get bytes(): number {
+    return SUMMARY_BYTES + 2 * this.#wire.message.length + (this.#wire.thrown?.length ?? 0);
+  }
+}
 
 function toWire(thrown: unknown): WireError {
   try {

@@ -52,10 +52,64 @@ export function memoryOfEvent(event: unknown): number {
       if (seen.has(value)) return 0;
       seen.add(value);
     }
-    let memory = value instanceof Error ? measure(value.message, depth) + OBJECT : OBJECT;
+    if (value instanceof Error) return measureError(value).bytes;
+    let memory = OBJECT;
     const parts = value instanceof Map || value instanceof Set ? value : Object.values(value);
     for (const part of parts) memory += SLOT + measure(part, depth + 1);
     return memory;
   };
   return measure(event, 0);
+}
+
+/** Objects with these prototypes have no private state that could be large. */
+const TRANSPARENT: ReadonlySet<unknown> = new Set([
+  null,
+  ...[Object, Array, Map, Set, Date].map((type) => type.prototype),
+]);
+
+/**
+ * Estimates the memory that a thrown value references, without calling its getters. The estimate is incomplete if it has stopped at
+ * `maxBytes`, or has met something that can hide memory, such as a function or a `Response`.
+ */
+export function measureError(
+  thrown: unknown,
+  maxBytes = Number.POSITIVE_INFINITY,
+): { bytes: number; isComplete: boolean } {
+  const objects = new Set<object>();
+  let bytes = 0;
+  let isComplete = true;
+  const add = (part: unknown): void => {
+    bytes += SLOT;
+    if (typeof part === "string") bytes += STRING + 2 * part.length;
+    else if (typeof part === "function") isComplete = false;
+    else if (typeof part === "object" && part !== null)
+      objects.add(ArrayBuffer.isView(part) ? part.buffer : part);
+  };
+  add(thrown);
+  try {
+    for (const object of objects) {
+      if (object instanceof ArrayBuffer) bytes += object.byteLength;
+      else isComplete &&= object instanceof Error || TRANSPARENT.has(Object.getPrototypeOf(object));
+      bytes += OBJECT;
+      for (const part of partsOf(object)) {
+        add(part);
+        if (bytes > maxBytes) return { bytes, isComplete: false };
+      }
+    }
+  } catch {
+    // A proxy has thrown.
+    isComplete = false;
+  }
+  return { bytes, isComplete: isComplete && bytes <= maxBytes };
+}
+
+function partsOf(object: object): Iterable<unknown> {
+  if (Array.isArray(object) || object instanceof Map || object instanceof Set) return object;
+  // An error's message, cause and nested errors are not enumerable.
+  const keys =
+    object instanceof Error ? Reflect.ownKeys(object).filter((key) => key !== "stack") : Object.keys(object);
+  return keys.map((key) => {
+    const property = Object.getOwnPropertyDescriptor(object, key);
+    return property?.get ?? property?.value;
+  });
 }

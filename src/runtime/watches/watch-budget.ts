@@ -62,6 +62,8 @@ export class WatchBudget extends EvictingBudget {
 
   drop(queued: QueuedEvent<unknown>): void {
     queued.readers -= 1;
-    if (queued.readers === 0) this.release(queued.bytes);
+    if (queued.readers > 0) return;
+    this.release(queued.bytes);
+    if (queued === this.#latest) this.#latest = undefined;
   }
 }

@@ -2,7 +2,13 @@ import type { RollcallError } from "../../kernel/errors/errors.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
 import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
-import { PresenceChanges, type PresenceEvent, PresenceTable, ProcessPresences } from "./presence.ts";
+import {
+  copyPresenceEvent,
+  PresenceChanges,
+  type PresenceEvent,
+  PresenceTable,
+  ProcessPresences,
+} from "./presence.ts";
 import type { MemberEvent, PresenceMember, PresenceStore } from "./presence-store.ts";
 
 /**
@@ -124,6 +130,7 @@ class TopicTable implements Watcher<MemberEvent> {
     this.table = table;
     this.#onUsageChange = onUsageChange;
     this.streams = new EventStreams<PresenceEvent>({
+      copy: copyPresenceEvent,
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
       // The state as of the last emitted diff. Pending changes reach this reader in the next diff, like all other readers.

@@ -1,3 +1,4 @@
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { compareText, type Pid } from "../../kernel/ids.ts";
 import { byName } from "./by-name.ts";
 
@@ -73,6 +74,27 @@ export function isPlainObject(value: unknown): value is object {
 type Entries = readonly PresenceEntry[];
 const NONE: Entries = [];
 
+/** Where to read a fresh copy of each meta in a diff that may have mutable parts, such as a Date. */
+const origins = new WeakMap<PresenceMeta, { readonly process: ProcessPresences; readonly index: number }>();
+
+/** Copies a diff for one reader. A state is built for its reader already. */
+export function copyPresenceEvent(event: PresenceEvent): PresenceEvent {
+  if (event.kind !== "diff") return event;
+  return { kind: "diff", joins: copyPresences(event.joins), leaves: copyPresences(event.leaves) };
+}
+
+function copyPresences(shared: Presences): Presences {
+  const fresh = new Map<ProcessPresences, Entries>();
+  const copyMeta = (meta: PresenceMeta) => {
+    const origin = origins.get(meta);
+    if (origin === undefined) return meta;
+    return getOrCreate(fresh, origin.process, () => origin.process.read())[origin.index]?.meta;
+  };
+  const copy = Object.create(null);
+  for (const key in shared) copy[key] = { metas: shared[key]?.metas.map(copyMeta) };
+  return copy;
+}
+
 /** The decoded presences of one process in one topic. */
 export class ProcessPresences {
   /** For internal lookups and comparisons. Users get the result of `read`. */
@@ -89,6 +111,13 @@ export class ProcessPresences {
   /** Returns the entries for one reader, with fresh copies of any mutable parts. */
   read(): Entries {
     return this.#member === undefined ? this.entries : fromMemberMeta(this.#member.meta);
+  }
+
+  /** Returns the entries for a diff, which `copyPresenceEvent` copies for each reader. */
+  share(): Entries {
+    if (this.#member !== undefined)
+      for (const [index, { meta }] of this.entries.entries()) origins.set(meta, { process: this, index });
+    return this.entries;
   }
 }
 
@@ -208,7 +237,7 @@ function byKey(inOrder: readonly Entries[]): Presences {
 
 function without(present: ProcessPresences | undefined, others: ProcessPresences | undefined): Entries {
   if (present === undefined) return NONE;
-  if (others === undefined) return present.read();
+  if (others === undefined) return present.share();
   const refs = new Set(others.entries.map(({ meta }) => meta.phx_ref));
-  return present.read().filter(({ meta }) => !refs.has(meta.phx_ref));
+  return present.share().filter(({ meta }) => !refs.has(meta.phx_ref));
 }

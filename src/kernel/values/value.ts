@@ -319,3 +319,10 @@ function plainCopy(this: object): object {
 export function hasPlainMeta(holder: object): boolean {
   return !(inspect.custom in holder);
 }
+
+/** Copies an object that `exposeMeta` has returned. A getter for its metadata stays a getter, and is not called. */
+export function copyWithMeta<T extends { readonly meta: unknown }>(holder: T): T {
+  return hasPlainMeta(holder)
+    ? { ...holder }
+    : Object.create(Object.prototype, Object.getOwnPropertyDescriptors(holder));
+}

@@ -14,6 +14,7 @@ import { checkFunction, checkSignal } from "../../runtime/waiting/wait-options.t
 import { EventStreams } from "../../runtime/watches/event-streams.ts";
 import { checkOptions, toPid, toPids } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
+import { copyGroupEvent } from "../event-copies.ts";
 import { groupsHandle } from "../handles/handles.ts";
 import { GroupMessaging } from "../messaging/group-messaging.ts";
 import type { Groups, PickStrategy, PublishOptions } from "../types.ts";
@@ -44,6 +45,7 @@ export class ScopeGroups implements Groups {
       rankOf(core, node),
     );
     this.streams = new EventStreams<GroupEvent>({
+      copy: copyGroupEvent,
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
       snapshot: (kind, group, prefix) => ({

@@ -13,6 +13,7 @@ import { formatOperation, type WaitOptions } from "../../runtime/waiting/waits.t
 import { EventStreams } from "../../runtime/watches/event-streams.ts";
 import { checkOptions, type Method, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
+import { copyNameEvent } from "../event-copies.ts";
 import { namesHandle } from "../handles/handles.ts";
 import { runWaiting } from "../run-waiting.ts";
 import type {
@@ -48,6 +49,7 @@ export class ScopeNames implements Names {
     this.#scope = scope;
     this.#reader = reader;
     this.streams = new EventStreams<NameEvent>({
+      copy: copyNameEvent,
       quota: core.watchQuota,
       watchQueue: core.limits.watchQueue,
       snapshot: (kind, name, prefix) => ({ kind, registrations: this.#registrations(name, prefix) }),

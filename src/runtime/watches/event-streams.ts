@@ -41,6 +41,8 @@ interface EventStreamsOptions<T> {
   snapshot(kind: "state" | "resync", key: string | undefined, prefix: string): T;
   /** Replaces `snapshot` for the `resync` of a prefix. The event loop runs between the steps. */
   resyncInSteps?(prefix: string): Iterator<void, T>;
+  /** Copies the mutable parts that an event shares with other readers or with the node. Needed if programs can watch the table. */
+  readonly copy?: (event: T) => T;
   /** Called when the first watcher is added or the last one is removed. */
   onInterest(watched: boolean): void;
 }
@@ -70,6 +72,7 @@ export class EventStreams<T> {
       throw new LimitExceededError("watches", quota.allowed, "This node has too many open watches");
     }
     const source = {
+      copy: this.#options.copy,
       snapshot: (kind: "state" | "resync") => {
         if (kind === "resync") quota.resyncs += 1;
         return this.#options.snapshot(kind, key, prefix);
@@ -191,7 +194,7 @@ export class EventStreams<T> {
   }
 }
 
-/** Returns the change's event if it has been built by now, so that all watchers share one object. */
+/** Returns the change's event if it has been built by now, so that all queues share one object. */
 function pushTo<T>(
   watchers: Iterable<Watcher<T>>,
   change: { readonly event: T },

@@ -32,6 +32,6 @@ export interface OutboxOptions extends FlowOptions {
   onUserDropped(messages: number, why: "gone" | "large" | "closed", sends: number): void;
   /** Called when a published message skips this node because its queue is full. */
   onSkipped(node: NodeId): void;
-  /** Called when a call or reply is dropped because it is now too large, so that the waiting caller can be notified. */
-  onCallDropped(to: NodeId, message: Uint8Array, error: LimitExceededError): void;
+  /** Called when a call or reply is dropped because it is now too large. Returns the messages to send in its place. */
+  onCallDropped(to: NodeId, message: Uint8Array, error: LimitExceededError): readonly Uint8Array[];
 }

@@ -31,7 +31,7 @@ interface EarlyBuffer<S> {
  *
  * 1. A node loses its connection for a while, and queues the messages that its processes send.
  * 2. Its peers declare it down.
- * 3. It reconnects and sends the queued messages. The handshake that brings it up again takes one more round trip.
+ * 3. It reconnects. Its messages precede the handshake if that outlasts its `ReconnectWait`, or if it runs 0.6.0 or earlier.
  *
  * So such messages are buffered briefly and delivered when their sender is up. They are dropped if it does not come up.
  */

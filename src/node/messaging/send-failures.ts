@@ -4,20 +4,25 @@ import type { Logger } from "../../kernel/logging/logger.ts";
 import { runCaught } from "../../kernel/user-code.ts";
 import { UNSENDABLE_ERROR, unsentReplyError } from "../../runtime/calls/reply.ts";
 import type { MessageCounts } from "../../runtime/telemetry/counts.ts";
+import { USER } from "../../wire/frame.ts";
 import { userMessages } from "../../wire/message-wire.ts";
+import { framingBytes } from "../../wire/outgoing-frame.ts";
 import type { NodeCore } from "../core.ts";
 import type { Refusal } from "../options.ts";
 
 /**
  * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
  * never sent, so the local or remote caller gets an error.
+ *
+ * @returns the failures that take the place of replies. If they were sent later, the caller could take its calls for lost
  */
 export function failUnsent(
-  { calls, counts, outbox }: Pick<NodeCore, "calls" | "counts" | "outbox">,
+  { calls, counts }: Pick<NodeCore, "calls" | "counts">,
   to: NodeId,
   message: Uint8Array,
   error: LimitExceededError,
-): void {
+): readonly Uint8Array[] {
+  const failures: Uint8Array[] = [];
   for (const unsent of userMessages.decodeAll(message)) {
     if (unsent.kind === "call") calls.find(to, unsent.call)?.reject(error);
     if (unsent.kind !== "reply" && unsent.kind !== "failure") continue;
@@ -30,8 +35,10 @@ export function failUnsent(
       ...{ mailbox: undefined, trace: undefined, circle: undefined, limit: undefined },
       ...{ isNotBegun: false, isBehindAsync: false, isDraining: false },
     });
-    if (!outbox.sendCallNotice(to, failure)) counts.messages.repliesDropped += 1;
+    if (framingBytes(USER) + failure.length <= error.allowed) failures.push(failure);
+    else counts.messages.repliesDropped += 1;
   }
+  return failures;
 }
 
 /** Handles errors of `send`, `publish` and topic broadcasts: throws them, or passes them to `onRefused`. */

@@ -1,24 +1,34 @@
 import type { NodeId } from "../../kernel/ids.ts";
+import { clusterMessages } from "../../machine/protocol.ts";
+import { STATE, STATE_FAMILY } from "../../wire/frame.ts";
+import type { AdmittedFrame } from "../../wire/frame-gate.ts";
+import type { Outbox } from "../../wire/outbox.ts";
 import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
 
 /** How long peers get to reconnect after this node. A peer that takes longer loses the messages sent before it is back. */
 const MAX_WAIT_MS = 2_000;
 
+/** All releases answer this if the sender is up, and challenge the sender otherwise. No real request has the number 0. */
+const PING = clusterMessages.encode({ kind: "settleAsk", request: 0, wants: [] });
+
 /**
  * Waits for the peers after a reconnect. If the bus itself was down, each peer reconnects at its own pace, and messages sent
- * before it has resubscribed are silently lost. So user messages are held back until every peer has sent a frame or is down, or
- * until a timeout.
+ * before it has resubscribed are silently lost. A peer that has declared this node down needs its hello first. So user messages
+ * are held back until every peer has answered or is down, or until a timeout.
  */
 export class ReconnectWait {
   readonly #deadline: Deadline;
+  readonly #outbox: Outbox;
+  readonly #pingedAgain = new Set<NodeId>();
   readonly #onDone: () => void;
   #missing: Set<NodeId> | undefined;
 
-  constructor(deadlines: Deadlines, onDone: () => void) {
+  constructor(deadlines: Deadlines, outbox: Outbox, onDone: () => void) {
     this.#deadline = new Deadline(deadlines, () => {
       this.#missing?.clear();
       this.#finishIfComplete();
     });
+    this.#outbox = outbox;
     this.#onDone = onDone;
   }
 
@@ -28,6 +38,8 @@ export class ReconnectWait {
    */
   begin(peers: Iterable<NodeId>, roundTripMs: number): void {
     this.#missing = new Set(peers);
+    this.#pingedAgain.clear();
+    for (const node of this.#missing) this.#outbox.sendTo(node, STATE, PING);
     this.#deadline.set(MAX_WAIT_MS + 2 * roundTripMs);
     this.#finishIfComplete();
   }
@@ -38,7 +50,23 @@ export class ReconnectWait {
     this.#deadline.cancel();
   }
 
-  /** Stops waiting for a peer, because it sent a frame or is down. */
+  /**
+   * Called after a frame has been handled. Broadcasts and replies also come from peers that have this node down. A direct state
+   * message does not, unless it is the challenge that this node has just answered.
+   */
+  onFrame(frame: AdmittedFrame): void {
+    if (this.#missing?.has(frame.from) !== true) return;
+    const { destination, from, segments } = frame;
+    if (destination?.kind === "node" && segments.some(({ family }) => family === STATE_FAMILY)) {
+      this.markSeen(from);
+    } else if (!this.#pingedAgain.has(from)) {
+      // The peer may have been away for the first ping.
+      this.#pingedAgain.add(from);
+      this.#outbox.sendTo(from, STATE, PING);
+    }
+  }
+
+  /** Stops waiting for a peer, because it has answered or is down. */
   markSeen(node: NodeId): void {
     if (this.#missing?.delete(node) === true) this.#finishIfComplete();
   }

@@ -100,7 +100,7 @@ function setUp(outboundBytes = 1_000_000) {
       counts.userDropped += messages;
       counts.why.push(why);
     },
-    onCallDropped: () => {},
+    onCallDropped: () => [],
   });
   const names = new Map([
     [subjects.node(b), "b"],

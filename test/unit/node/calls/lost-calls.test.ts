@@ -1,0 +1,98 @@
+import { describe, expect, test } from "vitest";
+import { type ClusterNode, defineObject, defineService, TimeoutError } from "../../../../src/index.ts";
+import { simulate } from "../../../../src/testing.ts";
+
+type Simulation = Parameters<Parameters<typeof simulate>[0]["workload"]>[0];
+
+const ENDLESS = { timeoutMs: Number.POSITIVE_INFINITY };
+
+const withPair = (run: (sim: Simulation, caller: ClusterNode, callee: ClusterNode) => Promise<void>) =>
+  simulate({
+    seeds: 1,
+    nodes: 2,
+    workload: (sim) => run(sim, sim.nodes[0] as ClusterNode, sim.nodes[1] as ClusterNode),
+  });
+
+async function cut(sim: Simulation, node: ClusterNode, cutMs: number): Promise<void> {
+  await sim.sleep(50);
+  sim.disconnect(node);
+  await sim.sleep(cutMs);
+  sim.reconnect(node);
+}
+
+test("a call fails when its callee has missed the request", () =>
+  withPair(async (sim, caller, callee) => {
+    const { pid } = callee.spawn(() => 1);
+    sim.disconnect(callee);
+    const call = caller.call(pid, 0, ENDLESS).catch((error: unknown) => error);
+    await sim.sleep(300);
+    sim.reconnect(callee);
+    expect(await call).toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
+  }));
+
+describe.each([300, 2_000])("after a disconnect of %i ms", (cutMs) => {
+  test("only the call whose reply was lost fails", () =>
+    withPair(async (sim, caller, callee) => {
+      const { pid } = callee.spawn((ms) => sim.sleep(ms as number).then(() => ms));
+      const calls = [100, 3_000, 1].map((ms) =>
+        caller.call(pid, ms, ENDLESS).catch((error: unknown) => error),
+      );
+      await cut(sim, caller, cutMs);
+      expect(await Promise.all(calls)).toEqual([expect.any(TimeoutError), 3_000, 1]);
+      expect(await calls[0]).toMatchObject({ name: "TimeoutError", outcome: "unknown" });
+    }));
+
+  test("a service repeats lost reads, and frees the places of lost calls", () =>
+    withPair(async (sim, caller, callee) => {
+      const work = () => sim.sleep(100).then(() => "done");
+      const Pool = defineService("pool", { calls: { write: work }, reads: { read: work } });
+      callee.serve(Pool, { concurrency: 2 });
+      await sim.settle();
+      const pool = caller.service(Pool, ENDLESS);
+      const results = Promise.allSettled([pool.write(), pool.read(), pool.write()]);
+      await cut(sim, caller, cutMs);
+      expect(await results).toMatchObject([
+        { reason: { code: "TIMEOUT", outcome: "unknown" } },
+        { value: "done" },
+        { value: "done" },
+      ]);
+    }));
+
+  test("an object's lost reads and calls with an id are retried", () =>
+    withPair(async (sim, caller, callee) => {
+      const Account = defineObject("account", {
+        state: () => ({ paid: 0 }),
+        calls: { pay: (self) => sim.sleep(100).then(() => ++self.state.paid) },
+        reads: { paid: (state) => state.paid },
+      });
+      callee.host(Account, { store: sim.objects });
+      const account = caller.object(Account, "ann");
+      await account.paid();
+      const withId = caller.object(Account, "ann", { id: "payment" });
+      const results = Promise.allSettled([withId.pay(), account.pay()]);
+      await cut(sim, caller, cutMs);
+      expect(await results).toMatchObject([{ value: 1 }, { reason: { outcome: "unknown" } }]);
+      await sim.settle();
+      sim.disconnect(callee);
+      const read = account.paid();
+      await sim.sleep(300);
+      sim.reconnect(callee);
+      expect(await read).toBe(2);
+    }));
+
+  test("queued sends arrive, although they exceed a mailbox", () =>
+    withPair(async (sim, sender, receiver) => {
+      let handled = 0;
+      const { pid } = receiver.spawn(() => void ++handled);
+      await sim.sleep(1_400);
+      sim.disconnect(sender);
+      for (let batch = 0; batch < 20; batch += 1) {
+        for (let index = 0; index < 600; index += 1) sender.send(pid, index);
+        await sim.sleep(cutMs / 20);
+      }
+      sim.reconnect(sender);
+      await sender.flushed();
+      await sim.sleep(1_000);
+      expect(handled).toBe(12_000);
+    }));
+});

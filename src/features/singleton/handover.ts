@@ -7,6 +7,7 @@ import { MAX_TIMER_MS, monotonicNow, nextMicrotask, pause, waitAtMost } from "..
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
+import { LostCallError } from "../../runtime/calls/lost-calls.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
 
@@ -202,7 +203,11 @@ export class JobHandover {
         timeoutMs: Number.POSITIVE_INFINITY,
         signal: ended.signal,
       });
-    ask().then(reply.resolve, reply.reject);
+    const onError = (error: unknown): void => {
+      // If only the request was lost, the next one still gets the state.
+      if (!(error instanceof LostCallError)) reply.reject(error);
+    };
+    ask().then(reply.resolve, onError);
     // The reply may queue behind the states of any number of other jobs, which can also make their node suspect for a moment.
     const askAgain = (wasSuspect: boolean): void => {
       const isSuspect = machine.isSuspect(nodeOfPid(giver));
@@ -215,7 +220,7 @@ export class JobHandover {
       ask().then((given) => {
         if (given === undefined) reply.reject(new Error("The reply with the state was lost."));
         else reply.resolve(given);
-      }, reply.reject);
+      }, onError);
     };
     let cancel = clock.after(expectedMs, () => askAgain(false));
     return reply.promise.finally(() => {

@@ -258,5 +258,14 @@ describe("a delayed call whose caller is still waiting", () => {
     expect(await shells.until(Promise.all(answers))).toEqual([1, 2, 3]);
     expect(await shells.until(a.call(callee, 4, { timeoutMs: 500 }))).toBe(4);
     expect(b.stats().messages.expiredCalls).toBe(3);
+
+    // The callee no longer holds the first request when it is asked about lost calls, but the resent one is on its way.
+    shells.network.disconnect("a");
+    await shells.run(20);
+    behindMs = 4_000;
+    const resent = a.call(callee, 5, { timeoutMs: 500 });
+    shells.network.reconnect("a");
+    expect(await shells.until(resent)).toBe(5);
+    expect(b.stats().messages.expiredCalls).toBe(4);
   });
 });

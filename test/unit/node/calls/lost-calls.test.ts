@@ -96,3 +96,25 @@ describe.each([300, 2_000])("after a disconnect of %i ms", (cutMs) => {
       expect(handled).toBe(12_000);
     }));
 });
+
+test("a singleton keeps its state if the request for it is lost", () =>
+  withPair(async (sim, giver, taker) => {
+    const states: unknown[] = [];
+    const start = ({ handed }: { handed: unknown }) => {
+      states.push(handed);
+      return { stop: () => "state" };
+    };
+    const first = giver.singleton("job", start);
+    await first.ready();
+    taker.singleton("job", start);
+    await sim.settle();
+    const left = first.leave();
+    const isTaken = () => taker.names.whereis("job")?.pid.includes(taker.id) === true;
+    while (!isTaken()) await sim.sleep(0.1);
+    sim.disconnect(giver);
+    await sim.sleep(300);
+    sim.reconnect(giver);
+    await left;
+    await sim.sleep(10_000);
+    expect(states).toEqual([undefined, "state"]);
+  }));

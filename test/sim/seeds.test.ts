@@ -34,6 +34,7 @@ const TIER_CONFIGS: readonly TierConfig[] = [
   // Seed 0 has slow and failing jobs. Seed 11 has quick ones, and times a rollout, a broken node and a drain.
   { name: "families", subject: "families of singletons", folder: "./regressions/families/", seeds: [0, 11] },
   { name: "recovery", subject: "recovery from a backlog", folder: "./regressions/recovery/", seeds: 2 },
+  { name: "reconnects", subject: "short disconnects", folder: "./regressions/reconnects/", seeds: 12 },
 ];
 
 /** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */

@@ -13,6 +13,7 @@ import { NAMES } from "./names.ts";
 import { NETWORKS } from "./networks.ts";
 import { OBJECTS } from "./objects.ts";
 import { PUBLIC_API } from "./public-api.ts";
+import { RECONNECTS } from "./reconnects.ts";
 import { RECOVERY } from "./recovery.ts";
 import { REPLICATION } from "./replication.ts";
 import { SENDS } from "./sends.ts";
@@ -61,4 +62,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SENDS,
   ...FAMILIES,
   ...RECOVERY,
+  ...RECONNECTS,
 ];

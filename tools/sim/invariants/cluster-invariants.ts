@@ -19,6 +19,7 @@ import { NameRegistryEventChecker } from "./names/name-events.ts";
 import { NameRegistrationChecker } from "./names/name-guarantees.ts";
 import { SpuriousUnregisterChecker } from "./names/name-releases.ts";
 import { NameTakeoverChecker } from "./names/name-takeovers.ts";
+import { RepeatedCommandChecker } from "./names/repeated-commands.ts";
 import { CrashDetectionChecker } from "./nodes/crash-detection.ts";
 import { DuplicateNodeNameChecker } from "./nodes/duplicate-node-names.ts";
 import { NodeDownTimeoutChecker } from "./nodes/node-down-timeouts.ts";
@@ -63,4 +64,5 @@ export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => Invarian
   (world) => new ConflictResolverLeakChecker(world),
   (world) => new BuiltInResolverChecker(world),
   (world) => new UnfinishedWorkChecker(world),
+  (world) => new RepeatedCommandChecker(world),
 ];

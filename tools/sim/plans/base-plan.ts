@@ -24,6 +24,7 @@ export const MOVES_WORKLOAD = "moves";
 export const SENDS_WORKLOAD = "sends";
 export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
+export const RECONNECTS_WORKLOAD = "reconnects";
 /** Its plans have the format, and the `workload` field, of lease plans. */
 const LOSSES_WORKLOAD = "losses";
 export const SIMULATION_WORKLOADS = [
@@ -37,6 +38,7 @@ export const SIMULATION_WORKLOADS = [
   SENDS_WORKLOAD,
   FAMILIES_WORKLOAD,
   RECOVERY_WORKLOAD,
+  RECONNECTS_WORKLOAD,
 ] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
 export type Workload = (typeof SIMULATION_WORKLOADS)[number];

@@ -27,9 +27,10 @@ export function generateStateMachineTestPlan(seed: string): TestPlan {
     [...plan.operations, ...scoped, ...scoped],
     plan,
   );
+  const commands = generateCommandsInFlight(new RandomPicker(random.fork("commands in flight")), plan);
   return {
     ...plan,
-    operations: [...plan.operations, ...ties.operations, ...scoped].sort(compareByTime),
+    operations: [...plan.operations, ...ties.operations, ...scoped, ...commands].sort(compareByTime),
     faults: [...plan.faults, ...ties.faults, ...losses].sort(compareByTime),
   };
 }
@@ -104,6 +105,32 @@ function generateSingleMessageLosses(
     const from = node % nodes;
     const to = (from + picker.integerBetween(1, nodes - 1)) % nodes;
     return { kind: "deaf", atMs, forMs: Math.min(restAtMs - atMs, picker.integerBetween(1, 20)), from, to };
+  });
+}
+
+/** A node sends commands just before it loses its connection, so that they arrive but their answers do not. */
+function generateCommandsInFlight(
+  picker: RandomPicker,
+  { delayMs, faults, nodes, processes }: TestPlan,
+): PlannedOperation[] {
+  const hasTimeToRegister = faults.every(({ atMs, kind }) => kind !== "disconnect" || atMs >= 1_500);
+  if (!hasTimeToRegister || !picker.trueWithProbability(0.3)) return [];
+  return faults.flatMap((fault) => {
+    if (fault.kind !== "disconnect" || fault.forMs < 1_000) return [];
+    const { node } = fault;
+    return Array.from({ length: 6 }, (_, index): PlannedOperation[] => {
+      const name = `in flight ${fault.atMs}.${index}`;
+      const owner = (node + picker.integerBetween(1, nodes - 1)) % nodes;
+      const common = { atMs: fault.atMs - picker.integerBetween(1, 2 * delayMs[1]), node, name };
+      return [
+        { kind: "register", atMs: fault.atMs - 1_000, node: owner, name, owner, process: 0 },
+        picker.pickOneOf<PlannedOperation>([
+          { kind: "update", ...common, meta: index },
+          { kind: "unregister", ...common },
+          { kind: "transfer", ...common, owner: picker.integerBetween(0, nodes - 1), process: processes - 1 },
+        ]),
+      ];
+    }).flat();
   });
 }
 

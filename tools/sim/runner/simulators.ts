@@ -51,6 +51,14 @@ import type { BaseTestPlan } from "../plans/base-plan.ts";
 import { parseTestPlan, type TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
 import { generateStateMachineTestPlan } from "../plans/state-machine-scenarios.ts";
+import { REQUIRED_RECONNECT_COVERAGE_POINTS } from "../reconnects/invariants.ts";
+import {
+  generateReconnectTestPlan,
+  parseReconnectTestPlan,
+  RECONNECT_SHRINK_STEPS,
+  type ReconnectTestPlan,
+} from "../reconnects/plan.ts";
+import { runReconnectTestPlan } from "../reconnects/run.ts";
 import {
   generateRecoveryTestPlan,
   parseRecoveryTestPlan,
@@ -88,7 +96,8 @@ export type SimulatorName =
   | "moves"
   | "sends"
   | "families"
-  | "recovery";
+  | "recovery"
+  | "reconnects";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -117,6 +126,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly families: Simulator<FamilyTestPlan>;
   /** A steady load on a contended name and strict name, on whole nodes. */
   readonly recovery: Simulator<RecoveryTestPlan>;
+  /** Commands, calls and messages that meet a short disconnect, on whole nodes. */
+  readonly reconnects: Simulator<ReconnectTestPlan>;
 }
 
 const CLUSTER_SIMULATOR_DEFAULTS = {
@@ -261,6 +272,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_RECOVERY_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
   },
+  reconnects: {
+    name: "reconnects",
+    cliArguments: ["--workload", "reconnects"],
+    runPlan: runReconnectTestPlan,
+    generatePlan: generateReconnectTestPlan,
+    parsePlan: parseReconnectTestPlan,
+    shrinkSteps: RECONNECT_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_RECONNECT_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -269,6 +291,7 @@ export function callWithNamedSimulator<T>(
   use: <P extends BaseTestPlan>(tier: Simulator<P>) => T,
 ): T {
   if (name === "recovery") return use(SIMULATORS.recovery);
+  if (name === "reconnects") return use(SIMULATORS.reconnects);
   if (name === "moves") return use(SIMULATORS.moves);
   if (name === "sends") return use(SIMULATORS.sends);
   if (name === "families") return use(SIMULATORS.families);

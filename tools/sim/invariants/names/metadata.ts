@@ -68,6 +68,8 @@ export class RegistrationMetadataChecker implements InvariantChecker {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (
         shown !== undefined &&
+        // With a pid, it may have ended a pending registration while this node still shows an earlier holder.
+        (command.pid === undefined || command.pid === shown.pid) &&
         shown.revision === this.#revisionsSeenAtUnregisterStart.get(`${node.id} ${request}`)
       )
         this.#cluster.throwInvariantViolation(

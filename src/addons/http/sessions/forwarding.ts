@@ -5,7 +5,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Context } from "hono";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { type Relay, toForwardingError } from "./relay.ts";
+import { isBrokenTunnel, type Relay } from "./relay.ts";
 import type { RemoteSessionError } from "./session-id.ts";
 import type { Tunnel } from "./tunnel.ts";
 
@@ -23,20 +23,28 @@ export async function forwardRequest(
   { home }: RemoteSessionError,
 ): Promise<Response> {
   try {
-    const answer = await sendToOwner(c, relay, home);
-    const headers = { ...Object.fromEntries(c.res.headers), ...pick(answer, RESPONSE_HEADERS) };
-    const status = answer.statusCode ?? 502;
-    if (answer.headers["content-type"]?.startsWith("text/event-stream") !== true) {
-      const body = await text(answer);
-      // A status such as 204 requires a null body, not an empty string.
-      return body === "" ? c.body(null, status as 200, headers) : c.body(body, status as 200, headers);
-    }
-    // Errors can be ignored, because the client reconnects if the stream breaks.
-    pipeline(answer, c.env.outgoing.writeHead(status, headers), () => {});
-    return RESPONSE_ALREADY_SENT;
+    return await forwardOnce(c, relay, home).catch((error) => {
+      // A short loss of the bus breaks tunnels. Only a GET is safe to repeat.
+      if (c.req.method !== "GET" || !isBrokenTunnel(error)) throw error;
+      return forwardOnce(c, relay, home);
+    });
   } catch (error) {
-    throw toForwardingError(error, home);
+    throw await relay.toForwardingError(error, home);
   }
+}
+
+async function forwardOnce(c: Context<ServiceEnv>, relay: Relay, home: Pid): Promise<Response> {
+  const answer = await sendToOwner(c, relay, home);
+  const headers = { ...Object.fromEntries(c.res.headers), ...pick(answer, RESPONSE_HEADERS) };
+  const status = answer.statusCode ?? 502;
+  if (answer.headers["content-type"]?.startsWith("text/event-stream") !== true) {
+    const body = await text(answer);
+    // A status such as 204 requires a null body, not an empty string.
+    return body === "" ? c.body(null, status as 200, headers) : c.body(body, status as 200, headers);
+  }
+  // Errors can be ignored, because the client reconnects if the stream breaks.
+  pipeline(answer, c.env.outgoing.writeHead(status, headers), () => {});
+  return RESPONSE_ALREADY_SENT;
 }
 
 async function sendToOwner(c: Context<ServiceEnv>, relay: Relay, home: Pid): Promise<IncomingMessage> {
@@ -85,7 +93,10 @@ export function forwardUpgrade(upgrade: UpgradeToForward): void {
   }
 }
 
-function connectThrough(tunnel: Tunnel, { head, home, incoming, refuse, socket }: UpgradeToForward): void {
+function connectThrough(
+  tunnel: Tunnel,
+  { head, home, incoming, refuse, relay, socket }: UpgradeToForward,
+): void {
   const { method, rawHeaders, url } = incoming;
   let requestHead = `${method} ${url} HTTP/1.1\r\n`;
   for (let index = 0; index < rawHeaders.length; index += 2)
@@ -100,7 +111,7 @@ function connectThrough(tunnel: Tunnel, { head, home, incoming, refuse, socket }
   finished(tunnel, (error) => {
     if (error == null || socket.destroyed) return;
     if (isAnswered) socket.destroy();
-    else refuse(toForwardingError(error, home));
+    else void relay.toForwardingError(error, home).then((why) => socket.destroyed || refuse(why));
   });
   socket.on("close", () => tunnel.destroy());
   socket.pipe(tunnel).pipe(socket);

@@ -1,7 +1,13 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import type { ClusterNode, HandlerContext, Process } from "../../../index.ts";
-import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../../kernel/errors/errors.ts";
+import {
+  CallFailedError,
+  LimitExceededError,
+  NodeDownError,
+  NoSuchProcessError,
+  TimeoutError,
+} from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { asInternal } from "../../../kernel/internal-symbols.ts";
 import type { Random } from "../../../kernel/random.ts";
@@ -90,6 +96,20 @@ export class Relay {
     return opened.open();
   }
 
+  /** Converts a forwarding failure to `NO_SUCH_SESSION` if the session's server is unreachable or went away before replying. */
+  async toForwardingError(error: unknown, home: Pid): Promise<unknown> {
+    if (!isCutOff(error)) return isGone(error) ? serverGoneError(home) : error;
+    // A running server also closes a tunnel, if a reconnect of the bus has lost one of its messages.
+    try {
+      await this.#options.node.call(home, "ping", asInternal({ timeoutMs: MIN_SEND_TIMEOUT_MS }));
+    } catch (failure) {
+      if (isGone(failure)) return serverGoneError(home);
+    }
+    return Object.assign(new CallFailedError(home, error, "Forwarding to the server of the session"), {
+      outcome: "unknown",
+    });
+  }
+
   /** Closes the tunnels of waiting requests, and resolves when all tunnels have closed. */
   async close(): Promise<void> {
     for (const [line, isWaiting] of [...this.#outgoing])
@@ -149,9 +169,13 @@ export function isForwarded({ socket }: IncomingMessage): boolean {
 /** Node's error codes for a request or stream that was cut off. */
 const DISCONNECT_CODES: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"]);
 
-/** Converts a forwarding failure to `NO_SUCH_SESSION` if the session's server is unreachable or went away before replying. */
-export function toForwardingError(error: unknown, home: Pid): unknown {
-  const isCutOff = error instanceof Error && "code" in error && DISCONNECT_CODES.has(error.code);
-  if (!(isCutOff || error instanceof NodeDownError || error instanceof NoSuchProcessError)) return error;
-  return serverGoneError(home);
+const isCutOff = (error: unknown): boolean =>
+  error instanceof Error && "code" in error && DISCONNECT_CODES.has(error.code);
+
+const isGone = (error: unknown): boolean =>
+  error instanceof NodeDownError || error instanceof NoSuchProcessError;
+
+/** True if a tunnel has lost a message, or its other end has closed. A new tunnel may work. */
+export function isBrokenTunnel(error: unknown): boolean {
+  return isCutOff(error) || error instanceof CallFailedError || error instanceof TimeoutError;
 }

@@ -7,7 +7,7 @@ import { MAX_TIMER_MS, monotonicNow, nextMicrotask, pause, waitAtMost } from "..
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
-import { LostCallError } from "../../runtime/calls/lost-calls.ts";
+import { isLostCall } from "../../runtime/calls/lost-calls.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
 
@@ -205,7 +205,7 @@ export class JobHandover {
       });
     const onError = (error: unknown): void => {
       // If only the request was lost, the next one still gets the state.
-      if (!(error instanceof LostCallError)) reply.reject(error);
+      if (!isLostCall(error)) reply.reject(error);
     };
     ask().then(reply.resolve, onError);
     // The reply may queue behind the states of any number of other jobs, which can also make their node suspect for a moment.

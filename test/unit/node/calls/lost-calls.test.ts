@@ -39,7 +39,7 @@ describe.each([300, 2_000])("after a disconnect of %i ms", (cutMs) => {
       );
       await cut(sim, caller, cutMs);
       expect(await Promise.all(calls)).toEqual([expect.any(TimeoutError), 3_000, 1]);
-      expect(await calls[0]).toMatchObject({ name: "TimeoutError", outcome: "unknown" });
+      expect(await calls[0]).toMatchObject({ constructor: TimeoutError, outcome: "unknown" });
     }));
 
   test("a service repeats lost reads, and frees the places of lost calls", () =>

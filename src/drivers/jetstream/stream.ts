@@ -77,7 +77,7 @@ export function checkVersion(version: string): string | undefined {
 }
 
 export function streamElsewhereWarning({ stream }: StreamSpec): string {
-  return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }). Only a separate cluster may use another bucket.`;
+  return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }), and restart this one. Only a separate cluster may use another bucket.`;
 }
 
 /**

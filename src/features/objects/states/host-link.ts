@@ -11,7 +11,7 @@ import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { countdown, pause } from "../../../kernel/time/clock.ts";
 import { pack, unpack } from "../../../kernel/values/msgpack.ts";
-import { isLostCall } from "../../../runtime/calls/lost-calls.ts";
+import { isLostCall, lostCallError } from "../../../runtime/calls/lost-calls.ts";
 import type { Cluster, HostView } from "../cluster.ts";
 import { groupOf, hostMetaOf } from "../host-meta.ts";
 import { type HostRequest, STATES, VALUE } from "../messages.ts";
@@ -95,6 +95,8 @@ export class HostLink {
       try {
         if (pid !== undefined) reply = await this.#exchange(bytes, (message) => call(pid, message));
       } catch (error) {
+        // A repeated change could overwrite what the object has saved since.
+        if (isLostCall(error) && request.kind === "change") throw lostCallError(operation, timeoutMs);
         if (isLostCall(error)) continue;
         if (error instanceof TimeoutError && error !== signal?.reason) {
           blockedBy = error.blockedBy;

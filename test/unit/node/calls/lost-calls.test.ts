@@ -118,3 +118,48 @@ test("a singleton keeps its state if the request for it is lost", () =>
     await sim.sleep(10_000);
     expect(states).toEqual([undefined, "state"]);
   }));
+
+test("a deletion whose reply was lost does not delete a later change", () =>
+  withPair(async (sim, caller, callee) => {
+    const Counter = defineObject("counter", {
+      state: () => 0,
+      calls: { add: (self, amount: number) => (self.state += amount) },
+      onStop: ({ state }) => (state === 1 ? sim.disconnect(caller) : undefined),
+    });
+    callee.host(Counter, { store: sim.objects });
+    const counter = callee.object(Counter, "a");
+    await counter.add(1);
+    await sim.settle();
+    const deleted = caller
+      .states(Counter)
+      .delete("a")
+      .catch((error: unknown) => error);
+    await sim.sleep(200);
+    expect(await counter.add(50)).toBe(50);
+    sim.reconnect(caller);
+    expect(await deleted).toBeInstanceOf(TimeoutError);
+    expect(await counter.add(0)).toBe(50);
+  }));
+
+test("a stream whose opening was lost fails with a timeout, and never runs", () =>
+  withPair(async (sim, caller, callee) => {
+    const Numbers = defineService("numbers", {
+      streams: {
+        async *all() {
+          yield 1;
+        },
+      },
+    });
+    callee.serve(Numbers);
+    const read = async () => {
+      for await (const item of caller.service(Numbers).all()) return item;
+      return undefined;
+    };
+    await read();
+    await sim.settle();
+    sim.disconnect(callee);
+    const first = read().catch((error: unknown) => error);
+    await sim.sleep(300);
+    sim.reconnect(callee);
+    expect(await first).toMatchObject({ code: "TIMEOUT", outcome: "none" });
+  }));

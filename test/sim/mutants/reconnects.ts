@@ -57,7 +57,7 @@ export const RECONNECTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/features/objects/caller/object-call.ts",
-        find: "const isLost = error instanceof LostCallError",
+        find: "const isLost = isLostCall(error)",
         replace: "const isLost = false",
       },
     ],

@@ -163,3 +163,37 @@ test("a stream whose opening was lost fails with a timeout, and never runs", () 
     sim.reconnect(callee);
     expect(await first).toMatchObject({ code: "TIMEOUT", outcome: "none" });
   }));
+
+test.each(["the call", "another call", "states.delete"])(
+  "a lost call with an id runs once if %s deletes the state",
+  (by) =>
+    withPair(async (sim, caller, callee) => {
+      let runs = 0;
+      const Cart = defineObject("cart", {
+        state: () => 0,
+        calls: {
+          add: (self) => ++self.state,
+          clear: (self) => self.end({ forget: true }),
+          checkout(self) {
+            if (++runs === 1) sim.disconnect(caller);
+            if (by === "the call") self.end({ forget: true });
+          },
+        },
+      });
+      callee.host(Cart, { store: sim.objects });
+      const cart = callee.object(Cart, "a");
+      await cart.add();
+      await sim.settle();
+      const order = caller.object(Cart, "a", { id: "order" });
+      const lost = order.checkout().catch((error: unknown) => error);
+      await sim.sleep(100);
+      if (by === "another call") await cart.clear();
+      if (by === "states.delete") await callee.states(Cart).delete("a");
+      await cart.add();
+      sim.reconnect(caller);
+      expect(await lost).toMatchObject({ outcome: "unknown" });
+      expect([runs, await cart.add()]).toEqual([1, 2]);
+      await order.checkout();
+      expect(runs).toBe(2);
+    }),
+);

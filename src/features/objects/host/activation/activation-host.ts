@@ -7,6 +7,7 @@ import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 import type { TypeObserver } from "../type-telemetry.ts";
+import type { DeletedCalls } from "./deleted-calls.ts";
 
 /** The services that an activation needs from its host. */
 export interface ActivationHost<Activation> {
@@ -14,6 +15,7 @@ export interface ActivationHost<Activation> {
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
   readonly observer: TypeObserver;
+  readonly deletedCalls: DeletedCalls;
   /** Size limit for the result of a call. */
   readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */

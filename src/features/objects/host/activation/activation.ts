@@ -379,7 +379,11 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       turn.refuse(this.#host.cluster.memory.refusal);
       return;
     }
-    const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id, turn.firstSentMs);
+    const known =
+      turn.id === undefined
+        ? undefined
+        : (this.state.answerTo(turn.id, turn.firstSentMs) ??
+          this.#host.deletedCalls.answerTo(this.id.key, turn));
     if (known !== undefined) {
       answerAgain(this, turn, known, this.#host.cluster.answerBytes);
       return;
@@ -427,6 +431,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       this.#onThrow(turn, error);
       return;
     }
+    if (this.#ending?.forget === true) this.#host.deletedCalls.add(this.id.key, [...this.state.callIds, id]);
     if (caller === undefined && turn.name === "onStart") this.#hasStarted = true;
     if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.ensureSaved();
     // Without a store, effects run at once. Close `self` first, so that they cannot use it, just as with a store.

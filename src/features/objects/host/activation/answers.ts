@@ -54,10 +54,14 @@ export function findAnswer(answers: Answers, id: string): RememberedCall | undef
   return decode(answers).findLast(([known]) => known === id);
 }
 
+export function idsIn(answers: Answers): readonly string[] {
+  return answers === undefined ? [] : decode(answers).map(([id]) => id);
+}
+
 /** Returns those of the ids that are not remembered. */
 export function unknownIds(answers: Answers, ids: readonly string[]): readonly string[] {
   if (answers === undefined || ids.length === 0) return ids;
-  const known = new Set(decode(answers).map(([id]) => id));
+  const known = new Set(idsIn(answers));
   return ids.filter((id) => !known.has(id));
 }
 

@@ -7,6 +7,7 @@ import type { AnyDefinition } from "../../types.ts";
 import {
   type Answers,
   findAnswer,
+  idsIn,
   mayBeForgotten,
   type RememberedCall,
   STARTED_MARKER,
@@ -138,6 +139,10 @@ export class ObjectState {
     this.#value = NOT_DECODED;
     this.argumentsDigest = undefined;
     this.failedIds = undefined;
+  }
+
+  get callIds(): readonly string[] {
+    return idsIn(this.#answers);
   }
 
   /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */

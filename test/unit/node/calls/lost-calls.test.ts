@@ -6,12 +6,15 @@ type Simulation = Parameters<Parameters<typeof simulate>[0]["workload"]>[0];
 
 const ENDLESS = { timeoutMs: Number.POSITIVE_INFINITY };
 
-const withPair = (run: (sim: Simulation, caller: ClusterNode, callee: ClusterNode) => Promise<void>) =>
-  simulate({
+const withPair = async (
+  run: (sim: Simulation, caller: ClusterNode, callee: ClusterNode) => Promise<void>,
+) => {
+  await simulate({
     seeds: 1,
     nodes: 2,
     workload: (sim) => run(sim, sim.nodes[0] as ClusterNode, sim.nodes[1] as ClusterNode),
   });
+};
 
 async function cut(sim: Simulation, node: ClusterNode, cutMs: number): Promise<void> {
   await sim.sleep(50);

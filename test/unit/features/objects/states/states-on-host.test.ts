@@ -30,6 +30,7 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
     ownsShard: () => is.owner,
     accepts: () => is.accepting,
     tokenOf: () => 9n,
+    deletedCalls: { add() {} },
     deactivate: vi.fn(),
   };
   const context = { isAwaited: () => is.awaited };
@@ -41,7 +42,12 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
 const replyOf = (change: StateChange) => Promise.race([change.answered, settle().then(() => "no reply")]);
 
 function runOn(change: StateChange, latest: ObjectRecord | undefined) {
-  const activation = { saver: { latest }, turns: ["later call"] as unknown[], add: () => undefined };
+  const activation = {
+    saver: { latest },
+    state: { callIds: [] },
+    turns: ["later call"] as unknown[],
+    add: () => undefined,
+  };
   change.perform(activation as never);
   change.run();
   return activation;

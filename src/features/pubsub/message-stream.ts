@@ -3,9 +3,11 @@ import { quote } from "../../kernel/errors/quote.ts";
 import { asInternal, withFilter } from "../../kernel/internal-symbols.ts";
 import { MAX_MAILBOX } from "../../node/arguments.ts";
 import type { NodeCore } from "../../node/core.ts";
+import type { Delivery } from "../../runtime/processes/delivery.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
 import { EventStream } from "../../runtime/watches/event-stream.ts";
+import type { QueuedEvent } from "../../runtime/watches/watch-budget.ts";
 import type { Listener, SubscribeOptions, Subscription } from "./types.ts";
 
 type Subscribe = (
@@ -13,19 +15,54 @@ type Subscribe = (
   options: SubscribeOptions,
 ) => Subscription & { readonly process: LocalProcess };
 
-/** Implements `pubsub.messages`. Unread messages wait in a watch's queue and not in a mailbox, so they do not hold up a drain. */
+interface Broadcast {
+  readonly topic: string;
+  readonly message: unknown;
+}
+
+/** A broadcast in the queues of all its readers. Each reader copies the parts that cannot be frozen only when it reads them. */
+class UnreadBroadcast implements Broadcast {
+  constructor(
+    readonly topic: string,
+    readonly delivery: Delivery,
+  ) {}
+
+  get message(): unknown {
+    return this.delivery.message;
+  }
+}
+
+const entries = new WeakMap<Delivery, QueuedEvent<Broadcast>>();
+
+function sharedEntry(topic: string, delivery: Delivery): QueuedEvent<Broadcast> {
+  let entry = entries.get(delivery);
+  if (entry === undefined) {
+    entry = { event: new UnreadBroadcast(topic, delivery), bytes: delivery.bytes, readers: 0 };
+    entries.set(delivery, entry);
+  }
+  return entry;
+}
+
+/**
+ * Implements `pubsub.messages`. Unread messages wait in a watch's queue and not in a mailbox, so they do not hold up a drain.
+ *
+ * @param subscribe its listener must get the `message` of the process's current delivery, unchanged
+ * @param toValue returns what the stream yields, at each read. `topic` is from the listener's context
+ */
 export function openMessageStream(
   { discard, limits, watchQuota: { aborts, budget } }: NodeCore,
   topic: string,
   signal: AbortSignal | undefined,
   subscribe: Subscribe,
+  toValue = (message: unknown, _topic: string): unknown => message,
 ): WatchIterator<unknown> {
   // A burst can overflow the listener's mailbox, and no later message may come to report that in `missed`.
   const filter = Object.assign(() => true, { onDropped: () => stream.evict() });
   // An internal listener goes on after a drain's `acceptMs`, which would leave gaps.
   const options = asInternal(withFilter({ mailbox: MAX_MAILBOX }, filter));
   const { process, unsubscribe } = subscribe(
-    (message, { missed }) => (missed > 0 ? stream.evict() : stream.push(message)),
+    (message, context) =>
+      context.missed > 0 ? stream.evict() : stream.push({ topic: context.topic, message }),
     options,
   );
   const onBehind = (unread: number): LimitExceededError => {
@@ -35,7 +72,13 @@ export function openMessageStream(
       ? new LimitExceededError("watchQueue", limits.watchQueue, what)
       : budget.error(what);
   };
-  const source = { snapshot: () => undefined, onEnd: unsubscribe, onBehind };
+  const source = {
+    snapshot: () => undefined,
+    entryOf: (event: Broadcast) => sharedEntry(event.topic, process.current as Delivery),
+    copy: (event: unknown) => toValue((event as Broadcast).message, (event as Broadcast).topic),
+    onEnd: unsubscribe,
+    onBehind,
+  };
   const stream: EventStream<unknown> = new EventStream<unknown>(
     source,
     limits.watchQueue,

@@ -51,13 +51,15 @@ export class WatchBudget extends EvictingBudget {
     this.#clock.endOfTurn(() => this.#clock.endOfTurn(run));
   }
 
-  hold<T>(event: T): QueuedEvent<T> {
+  entryOf<T>(event: T): QueuedEvent<T> {
     if (this.#latest === undefined || this.#latest.event !== event)
       this.#latest = { event, bytes: memoryOfEvent(event), readers: 0 };
-    const queued = this.#latest as QueuedEvent<T>;
+    return this.#latest as QueuedEvent<T>;
+  }
+
+  hold(queued: QueuedEvent<unknown>): void {
     if (queued.readers === 0) this.take(queued.bytes);
     queued.readers += 1;
-    return queued;
   }
 
   drop(queued: QueuedEvent<unknown>): void {

@@ -1,3 +1,4 @@
+import { deepStrictEqual } from "node:assert";
 import { describe, expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { type ClusterNode, createPubSub, type PubSub } from "../../../../src/index.ts";
@@ -78,6 +79,50 @@ describe.each(ROUTINGS)("pubsub.messages with routing %s", (routing) => {
       { [limit]: value },
     ),
   );
+
+  const text = "x".repeat(5_000);
+  test.each([
+    ["a string", (index: number) => text + index],
+    ["plain data", (index: number) => ({ index, text })],
+    ["a Date", (index: number) => ({ at: new Date(index), text })],
+    ["a Buffer", (index: number) => Buffer.from(text + index)],
+    ["a nested Buffer", (index: number) => ({ bytes: Buffer.of(index), text })],
+    ["undefined", () => undefined],
+  ])("an unread message counts once for all readers: %s", (_, make) =>
+    run(
+      async ({ node, other, own, sim }) => {
+        const typed = createPubSub(node, { routing, messages: { news: z.unknown() } });
+        const readers = Array.from({ length: 20 }, () => [
+          own.messages("news"),
+          typed.messages("news"),
+        ]).flat();
+        await node.settled();
+        for (const index of [0, 1]) own.broadcast("news", make(index));
+        for (const index of [2, 3]) other.broadcast("news", make(index));
+        await sim.sleep(100);
+        for (const reader of readers)
+          for (const index of [0, 1, 2, 3])
+            deepStrictEqual(await reader.next(), { done: false, value: make(index) });
+      },
+      { watchBytes: 100_000 },
+    ),
+  );
+
+  test("a reader cannot change the message of another", () =>
+    run(async ({ own, sim }) => {
+      const make = () => ({ at: new Date(1), bytes: Buffer.of(1) });
+      const read = async (afterMs: number) => {
+        const messages = own.messages("news");
+        if (afterMs > 0) await sim.sleep(afterMs);
+        const message = (await messages.next()).value as ReturnType<typeof make>;
+        expect(message).toEqual(make());
+        message.at.setTime(2);
+        message.bytes.fill(2);
+      };
+      const reads = [10, 0, 0, 20].map(read);
+      own.broadcast("news", make());
+      await Promise.all(reads);
+    }));
 
   test("unread messages do not hold up a drain, and acceptMs leaves no gap", () =>
     run(async ({ node, other, own, sim }) => {

@@ -1,5 +1,6 @@
 import { Value } from "../kernel/values/value.ts";
 import { copyBytes, isBuffer, isBytes, viewBytes } from "../kernel/values/value-bytes.ts";
+import { ValueCopier } from "../kernel/values/value-copier.ts";
 import { readText } from "../kernel/values/value-text.ts";
 
 /** A message, decoded as far as all its receivers can share it. */
@@ -74,7 +75,7 @@ function decoded(value: Value): Payload {
 }
 
 /**
- * True if receivers can share the message. A `Value` is decoded for each receiver, and bytes are copied so that no user sees a
+ * True if receivers can share the message. A `Value` is copied for each receiver, and bytes are copied so that no user sees a
  * frame.
  */
 export function isShared(message: unknown): boolean {
@@ -83,5 +84,6 @@ export function isShared(message: unknown): boolean {
 
 /** Returns one receiver's own copy of a message that is not shared. */
 export function copyOf(message: unknown): unknown {
-  return message instanceof Uint8Array ? copyBytes(message, isBuffer(message)) : (message as Value).get();
+  if (message instanceof Uint8Array) return copyBytes(message, isBuffer(message));
+  return message instanceof ValueCopier ? message.copy() : (message as Value).getSharingParts();
 }

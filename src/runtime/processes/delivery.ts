@@ -62,7 +62,7 @@ export class Delivery {
     if (receivers === 1 || isShared(content)) return new Delivery(payload, from);
     const delivery = new Delivery({ bytes, content: undefined, trace }, from);
     // In both cases the content is a view into a frame's buffer, which does not live long enough.
-    delivery.#content = content instanceof Value ? content.ownedCopy() : copyOf(content);
+    delivery.#content = content instanceof Value ? content.copier() : copyOf(content);
     delivery.#isCopied = true;
     return delivery;
   }

@@ -20,7 +20,7 @@ export class Snapshot {
       value = Value.fromBytes(this.bytes);
       this.#decoded = new WeakRef(value);
     }
-    return value.get();
+    return value.getSharingParts();
   }
 
   mutableCopy(): unknown {

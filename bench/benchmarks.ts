@@ -1,7 +1,7 @@
 import { bridgeCalls } from "./benchmarks/bridge.ts";
 import { calls, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
 import { channelRows } from "./benchmarks/channels.ts";
-import { crowd, textCrowd } from "./benchmarks/crowd.ts";
+import { crowd, rowCrowds, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
 import { deliveries, textDeliveries } from "./benchmarks/deliveries.ts";
 import { gatewayRows } from "./benchmarks/gateways.ts";
@@ -44,6 +44,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   ...registerLatencies,
   crowd,
   textCrowd,
+  ...rowCrowds,
   ...lookups,
   ...memberLists,
   nameMemory,

@@ -21,7 +21,7 @@ function shareOf(index: number): number {
   return Math.floor(MEMBERS / PLACES) + (index < MEMBERS % PLACES ? 1 : 0);
 }
 
-function ours(published: Uint8Array | string): Contestant {
+function ours(published: unknown): Contestant {
   return {
     name: "rollcall",
     does: `groups.publish(), flushed() every ${WINDOW} messages, two at most under way; until the handler of every member has run for each`,
@@ -93,3 +93,62 @@ export const textCrowd: Benchmark = {
   ours: ours("a".repeat(MESSAGE_BYTES)),
   references: [plain(false)],
 };
+
+/** About 10 KB as JSON. */
+const ORDERS = Array.from({ length: 75 }, (_, id) => ({
+  id,
+  status: "shipped",
+  customer: { name: `Customer ${id}`, city: "Lisbon" },
+  items: [
+    { sku: "A", count: 2 },
+    { sku: "B", count: 1 },
+  ],
+}));
+
+function plainJson(published: unknown): Contestant {
+  const subject = `${SUBJECT}.json`;
+  return {
+    name: "plain publish of JSON",
+    does: `JSON.stringify() for each message, which every process parses once and hands to a third of ${MEMBERS} functions; a flush() every ${WINDOW} messages, two at most under way`,
+    async open({ index, connection }: Place): Promise<Part> {
+      const arrivals = new Arrivals();
+      const members = Array.from({ length: shareOf(index) }, () => (_parsed: unknown) => arrivals.add());
+      connection.subscribe(subject, {
+        callback(_error, received) {
+          const parsed: unknown = JSON.parse(received.string());
+          for (const receive of members) receive(parsed);
+        },
+      });
+      await connection.flush();
+      const send = (): void => connection.publish(subject, JSON.stringify(published));
+      return {
+        async prepare({ items }) {
+          arrivals.expect(items * members.length);
+        },
+        send: ({ items }) => sendInWindows(items, WINDOW, send, () => connection.flush()),
+        arrived: () => arrivals.completion,
+        async clear() {},
+      };
+    },
+  };
+}
+
+function rowCrowd(name: string, words: string, stamp: unknown): Benchmark {
+  const published = { stamp, orders: ORDERS };
+  return {
+    ...crowd,
+    name,
+    what: `10 KB of nested rows and ${words}, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
+    items: { full: 1_000, quick: 10 },
+    ours: ours(published),
+    references: [plainJson(published)],
+  };
+}
+
+const SENT_AT = "2025-01-01T00:00:00.000Z";
+
+export const rowCrowds: readonly Benchmark[] = [
+  rowCrowd("rows-crowd", "a date as a string", SENT_AT),
+  rowCrowd("rows-crowd-date", "one Date", new Date(SENT_AT)),
+  rowCrowd("rows-crowd-buffer", "one Buffer of 16 bytes", Buffer.alloc(16)),
+];

@@ -210,6 +210,17 @@ test.each(["break", "abort"])("a watch that ends by %s is freed", (end) =>
   }),
 );
 
+test.each(["table", "bus"] as const)("a prefix's former listener is freed with routing %s", (routing) =>
+  expectFreed(async ({ a, b, keep, sim, track }) => {
+    const here = keep(createPubSub(a, { routing }));
+    const subscription = keep(here.matching({ prefix: "a" })).subscribe(track("listener", async () => {}));
+    await sim.sleep(SETTLE_MS);
+    for (const pubsub of [here, createPubSub(b, { routing })]) pubsub.broadcast("ab", 1);
+    await sim.sleep(SETTLE_MS);
+    subscription.unsubscribe();
+  }),
+);
+
 test.each(["table", "bus"] as const)("a topic's former listener is freed with routing %s", (routing) =>
   expectFreed(async ({ a, b, keep, sim, track }) => {
     const here = keep(createPubSub(a, { routing }));

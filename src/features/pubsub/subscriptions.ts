@@ -11,6 +11,8 @@ export interface Subscriber {
 /** The subscriptions of one topic, in the order in which they were made. It stays empty once the last one has ended. */
 export interface TopicSubscriptions<S> extends Iterable<S> {
   readonly size: number;
+  /** True if they subscribe to a prefix, and so need the topic of each message. */
+  readonly isPrefix?: boolean;
   /** Set if the topic has never had more than one subscription. */
   readonly process?: LocalProcess | undefined;
   readonly read?: Subscriber["read"] | undefined;
@@ -26,6 +28,7 @@ export class TopicEntry<S extends Subscriber> implements TopicSubscriptions<S> {
   constructor(
     readonly topic: string,
     first: S | undefined,
+    readonly isPrefix = false,
   ) {
     this.setOnly(first);
   }
@@ -45,12 +48,14 @@ export class TopicEntry<S extends Subscriber> implements TopicSubscriptions<S> {
   }
 }
 
-const NONE = new TopicEntry<never>("", undefined);
+export const NO_SUBSCRIPTIONS: TopicSubscriptions<never> = new TopicEntry<never>("", undefined);
 
 /** This node's subscriptions by topic. */
 export class Subscriptions<S extends Subscriber> {
   readonly #byTopic = new Map<string, TopicEntry<S>>();
   #size = 0;
+
+  constructor(private readonly isPrefix = false) {}
 
   get size(): number {
     return this.#size;
@@ -61,7 +66,7 @@ export class Subscriptions<S extends Subscriber> {
   }
 
   of(topic: string): TopicSubscriptions<S> {
-    return this.#byTopic.get(topic) ?? NONE;
+    return this.#byTopic.get(topic) ?? NO_SUBSCRIPTIONS;
   }
 
   /** @returns true if this is the topic's first subscription */
@@ -69,7 +74,7 @@ export class Subscriptions<S extends Subscriber> {
     this.#size += 1;
     const entry = this.#byTopic.get(topic);
     if (entry === undefined) {
-      this.#byTopic.set(topic, new TopicEntry(topic, subscription));
+      this.#byTopic.set(topic, new TopicEntry(topic, subscription, this.isPrefix));
       return true;
     }
     entry.all = (entry.all ?? new Set(entry)).add(subscription);

@@ -32,6 +32,8 @@ export class Delivery {
   isForOnStop = false;
   /** True if a drain has refused this routed send, which only waits for its turn to go back. */
   declare isRefused?: true;
+  /** The topic of a broadcast, if its receivers subscribe to a prefix. */
+  declare topic?: string;
   /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
   #content: unknown;

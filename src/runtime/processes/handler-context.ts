@@ -7,6 +7,7 @@ import type { Delivery } from "./delivery.ts";
 interface HandlingProcess {
   readonly handle: Process;
   readonly settings: object;
+  readonly current: Delivery | undefined;
   nowMs(): number;
   discard(call: Delivery): void;
 }
@@ -33,6 +34,11 @@ export class MessageContext implements ProcessContext {
   /** Lets many processes share one handler function. */
   static settingsOf(context: MessageContext): object {
     return context.#process.settings;
+  }
+
+  /** Returns the topic of a broadcast to a prefix's listener, while its handler starts. */
+  static topicOf(context: MessageContext): string | undefined {
+    return context.#process.current?.topic;
   }
 
   get isCall(): boolean {

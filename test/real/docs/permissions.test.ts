@@ -28,8 +28,10 @@ test("the documented NATS permissions let nodes work, and prevent impersonation"
     const received: unknown[] = [];
     const [sender, receiver] = [first, second].map((node) => createPubSub(node, { routing: "bus" }));
     receiver?.subscribe("news", (message) => void received.push(message));
+    const matching = receiver?.matching({ prefix: "new" }).messages();
     await second.settled();
     sender?.broadcast("news", "hello");
+    expect((await matching?.next())?.value).toEqual({ topic: "news", message: "hello" });
     await eventually(() => received.length > 0);
 
     // A client with the password of web-2 publishes as web-1, and the server refuses.

@@ -1,6 +1,6 @@
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { RELEASE } from "../../../scripts/released/accepted.ts";
-import { defineService, natsBus, startNode } from "../../../src/index.ts";
+import { createPubSub, defineService, natsBus, startNode } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
 import { redisLeases } from "../../../src/redis.ts";
 import { DISAGREEMENT } from "../../support/disagreements.ts";
@@ -10,7 +10,7 @@ import { buildRelease, whyNoRelease } from "../../support/package/released-build
 import { NatsServer } from "../../support/servers/nats-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
-const current = { defineService, jetstreamLeases, natsBus, redisLeases, startNode };
+const current = { createPubSub, defineService, jetstreamLeases, natsBus, redisLeases, startNode };
 const versions = { current, released: current };
 type Version = keyof typeof versions;
 
@@ -72,6 +72,28 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
     });
     return node;
   }
+
+  test.each(["table", "bus"] as const)(
+    "a prefix leaves a released node's topics intact with routing %s",
+    async (routing) => {
+      const nodes = [
+        await start("released", "none"),
+        await start("current", "none"),
+        await start("current", "none"),
+      ] as const;
+      const old = versions.released.createPubSub(nodes[0], { routing });
+      const [own, other] = [createPubSub(nodes[1], { routing }), createPubSub(nodes[2], { routing })];
+      const exact = [old.messages("a:1"), own.messages("a:1")];
+      const matching = own.matching({ prefix: "a:" }).messages();
+      await eventually(() => nodes.every((node) => node.nodes().length === 3));
+      for (const node of nodes) await node.settled();
+      for (const [message, sender] of [other, other, old].entries()) {
+        sender.broadcast("a:1", message);
+        for (const reader of exact) expect((await reader.next()).value).toBe(message);
+        if (sender !== old) expect((await matching.next()).value).toEqual({ topic: "a:1", message });
+      }
+    },
+  );
 
   describe.each([
     ["released", "current"],

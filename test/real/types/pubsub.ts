@@ -3,10 +3,12 @@ import {
   type ClusterNode,
   createPresence,
   createPubSub,
+  type MatchingTopics,
   type OutputOf,
   type PubSub,
   type PubSubByTopic,
   type StandardSchema,
+  type TopicMessage,
   type WatchIterator,
   type WatchOptions,
 } from "../../../src/index.ts";
@@ -117,3 +119,13 @@ export declare class FakeByTopic<S> implements Pick<PubSubByTopic<S>, "messages"
 }
 expectTypeOf<ReturnType<typeof byTopic.messages<"chat">>>().toEqualTypeOf<WatchIterator<Chat>>();
 expectTypeOf<Parameters<typeof byTopic.messages>>().toEqualTypeOf<Parameters<Moves["messages"]>>();
+
+// Prefixes.
+
+const all = { prefix: "" };
+expectTypeOf(moves.matching(all)).toEqualTypeOf<MatchingTopics<Move>>();
+expectTypeOf(typed.matching(all).messages()).toEqualTypeOf<WatchIterator<TopicMessage<Move>>>();
+expectTypeOf(byTopic.matching(all)).toEqualTypeOf<MatchingTopics<unknown>>();
+typed.matching(all).subscribe((move) => expectTypeOf(move).toEqualTypeOf<Move>());
+either.matching(all).messages();
+export const wrapper: PubSub<Move> = { ...moves, matching: (selector) => moves.matching(selector) };

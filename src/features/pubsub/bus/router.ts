@@ -53,6 +53,7 @@ export class BusRouter implements TopicTraffic {
   readonly presence: BusPresence;
   /** By the name of the pub-sub. */
   readonly topics = new Map<string, NodeTopics>();
+  readonly prefixes = new Map<string, NodeTopics>();
   /** False while this node is alone. It then sends no messages, so that an outage does not stop local broadcasts. */
   hasPeers: boolean;
   readonly #parts: NodeParts;
@@ -104,10 +105,10 @@ export class BusRouter implements TopicTraffic {
     this.subjects = new TopicSubjects(core.subjects.topics);
     this.sender = new TopicSender(parts, this.#connection);
     this.interest = new Interest(this.#connection, this.sender);
-    const { interest, sender, subjects, topics } = this;
+    const { interest, prefixes, sender, subjects, topics } = this;
     this.barrier = new Barrier({ parts, sender, interest, subjects, peers: () => this.#peers() });
     this.presence = new BusPresence(parts, this);
-    this.#receiver = new TopicReceiver({ parts, interest, topics, onControl: this.#onControl });
+    this.#receiver = new TopicReceiver({ parts, interest, topics, prefixes, onControl: this.#onControl });
     this.hasPeers = core.machine.nodes().length > 1;
     this.#ownSubjects = [subjects.all, subjects.node(core.self)];
     for (const subject of this.#ownSubjects) interest.add(subject);

@@ -25,6 +25,7 @@ async function start() {
     const pubsub = createPubSub(node, { name: "talk" });
     const user = node.spawn();
     pubsub.subscribe("secret-room", () => {});
+    pubsub.matching({ prefix: "secret-" }).subscribe(() => {});
     createPresence(pubsub).track(user, "secret-room", "secret-user", { draft: "secret-note" });
     return { app, user };
   };
@@ -38,7 +39,13 @@ test("only admins get rooms and presences from lists and snapshots", async () =>
   // The admin comes first, so that its snapshots are cached.
   for (const role of ROLES.toReversed()) {
     const seen: unknown[] = [];
-    for (const path of ["", "?limit=2", "?prefix=pubsub:talk:s", `/${PRESENCE}/members`])
+    for (const path of [
+      "",
+      "?limit=2",
+      "?prefix=pubsub:talk:s",
+      "?prefix=pubsub:%5Etalk:",
+      `/${PRESENCE}/members`,
+    ])
       seen.push((await as(role).get(`/v1/groups${path}`)).body);
     for (const path of ["groups", `groups?key=${PRESENCE}`, "all"]) {
       using watch = as(role).stream(`/v1/watch/${path}`);

@@ -57,6 +57,23 @@ describe.each([
     expect(received).toEqual([0, 1, 2]);
   });
 
+  test("clients reach a prefix's subscribers only through a topic", async () => {
+    const name = `prefix-${routing}`;
+    const messages = createPubSub(app.node, { name, routing }).matching({ prefix: "" }).messages();
+    await app.node.settled();
+    await app.node.settled();
+    const group = `/groups/${encodeURIComponent(`pubsub:^${name}:`)}`;
+    const session = await gateway.client.openSession();
+    for (const path of [group, `${group}unused`]) {
+      expect((await session.ask("PUT", path)).status).toBe(403);
+      expect((await gateway.client.ask("POST", `/v1${path}/publish`, { message: 0 })).status).toBe(403);
+    }
+    if (routing === "table")
+      await gateway.client.ask("POST", `/v1/groups/pubsub:${name}:/publish`, { message: 0 });
+    expect(await publish("news", `?pubsub=${name}`, 1)).toMatchObject({ body: { nodes } });
+    expect((await messages.next()).value).toEqual({ topic: "news", message: 1 });
+  });
+
   test("the topics of channels are forbidden", async () => {
     const name = `talk-${routing}`;
     const channels = createChannels(app.node, { name, routing, connect: () => ({ id: "ann" }) });

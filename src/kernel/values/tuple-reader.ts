@@ -1,18 +1,16 @@
 import { appended, EMPTY } from "../collections/appended.ts";
 import { MalformedError } from "../errors/malformed.ts";
 import { readRecentText } from "./decoded-text-cache.ts";
-import { asKey, asPlain, readLength, skipValue, truncatedError, UNDEFINED, unpack } from "./msgpack.ts";
+import { asPlain, readLength, truncatedError, UNDEFINED, unsupportedType } from "./msgpack-format.ts";
 
 /** Deeper than any valid message or value is nested. */
 const MAX_DEPTH = 256;
 
-/** Up to this size, a value is decoded here. The library is as fast per byte, but takes longer to set up. */
-const SMALL_VALUE_BYTES = 512;
-
 /** They work on any Uint8Array, which saves creating a Buffer view. */
-const { readDoubleBE, utf8Slice } = Buffer.prototype as Buffer & {
-  utf8Slice(start: number, end: number): string;
-};
+const { readBigInt64BE, readBigUInt64BE, readDoubleBE, readFloatBE, utf8Slice } =
+  Buffer.prototype as Buffer & {
+    utf8Slice(start: number, end: number): string;
+  };
 
 /** Most names and members have this as their metadata, and a view of it would cost more than the rest of their entry. */
 const ENCODED_UNDEFINED = Uint8Array.of(UNDEFINED, 0, 0);
@@ -22,8 +20,7 @@ const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({
 
 /**
  * Decodes the consecutive MessagePack values that fill `bytes`, with the same results as `unpack`. That function must validate
- * all bytes before the library may read them. So the common types are decoded here in one pass, and the rest by
- * `unpack`.
+ * all bytes before the library may read them. This one needs a single pass.
  *
  * @throws MalformedError for any invalid input. No other error is thrown, and memory and time are linear in the input size.
  */
@@ -34,9 +31,8 @@ export function readTuples(bytes: Uint8Array): unknown[] {
   return values ?? [];
 }
 
-/** Like `unpack`, but faster for a small value. */
-export function readValue(bytes: Uint8Array): unknown {
-  if (bytes.length > SMALL_VALUE_BYTES) return unpack(bytes);
+/** Decodes one value, which must span all of `bytes`. */
+export function readOne(bytes: Uint8Array): unknown {
   const reader = new TupleReader(bytes, false);
   const value = reader.read(0);
   if (!reader.isDone) throw new MalformedError("bytes after the end of a value");
@@ -84,8 +80,17 @@ class TupleReader {
     if (token === 0xd9 || token === 0xda) return this.#text(this.#take(this.#number(token - 0xd8))); // str 8, 16
     if (token === 0xdc) return this.#array(this.#number(2), depth); // array 16
     if (token === UNDEFINED && this.#bytes[this.#at] === 0) return void this.#take(2);
-    this.#at -= 1;
-    return unpack(this.#view(skipValue(this.#bytes, this.#at) - this.#at));
+    return this.#readWide(token, depth);
+  }
+
+  #readWide(token: number, depth: number): unknown {
+    if (token === 0xdb) return this.#text(this.#take(this.#number(4))); // str 32
+    if (token === 0xdd) return this.#array(this.#number(4), depth); // array 32
+    if (token >= 0xde) return this.#object(this.#number(token === 0xde ? 2 : 4), depth); // map 16, 32
+    if (token === 0xd3) return readBigInt64BE.call(this.#bytes, this.#take(8));
+    if (token === 0xcf) return readBigUInt64BE.call(this.#bytes, this.#take(8));
+    if (token === 0xca) return readFloatBE.call(this.#bytes, this.#take(4));
+    throw unsupportedType(token);
   }
 
   #array(length: number, depth: number): readonly unknown[] {
@@ -160,6 +165,12 @@ class TupleReader {
     this.#at = start + bytes;
     return start;
   }
+}
+
+/** Converts a map key to a string in the same way as msgpackr. */
+function asKey(key: unknown): string {
+  if (typeof key === "object" && key !== null) throw new MalformedError("a key that is not a string");
+  return key === "__proto__" ? "__proto_" : String(key);
 }
 
 function tooDeepError(): MalformedError {

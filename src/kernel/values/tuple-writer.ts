@@ -1,6 +1,6 @@
 import { Buffer } from "node:buffer";
 import { appended } from "../collections/appended.ts";
-import { pack, plainView, UNDEFINED } from "./msgpack.ts";
+import { plainView, UNDEFINED } from "./msgpack-format.ts";
 
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
@@ -29,8 +29,8 @@ const { utf8Write } = Buffer.prototype as Buffer & {
 };
 
 /**
- * Encodes exactly the same bytes as `pack`, but faster, and in steps if needed. The library takes long to set up, and
- * detects a byte array by testing one class after another. So the common types are encoded here, and the rest by `pack`.
+ * Encodes the same bytes as msgpackr, in steps if needed. That library cannot write for us, because all its users in a program
+ * share one output buffer and one list of extensions.
  */
 export class TupleWriter {
   #bytes = Buffer.alloc(0);
@@ -75,14 +75,9 @@ export class TupleWriter {
     else if (typeof item === "boolean") this.#byte(item ? 0xc3 : 0xc2);
     else if (item === undefined) this.#header(UNDEFINED, 0, 2);
     else if (Array.isArray(item)) this.#array(item);
-    else if (item instanceof Uint8Array) {
-      this.#sized(0xc4, item.length);
-      this.#copy(item);
-    } else if (typeof item === "bigint" && BigInt.asIntN(64, item) === item) {
-      int64View.setBigInt64(0, item);
-      this.#byte(0xd3);
-      this.#copy(int64Bytes);
-    } else this.#copy(pack(item));
+    else if (item instanceof Uint8Array || ArrayBuffer.isView(item)) this.#byteArray(item as Uint8Array);
+    else if (typeof item === "bigint") this.#bigint(item);
+    else this.#object(item);
   }
 
   arrayHeader(length: number): void {
@@ -113,6 +108,28 @@ export class TupleWriter {
     else if (number >= -0x80) this.#header(0xd0, number, 1);
     else if (number >= -0x8000) this.#header(0xd1, number, 2);
     else this.#header(0xd2, number, 4);
+  }
+
+  #bigint(bigint: bigint): void {
+    const isSigned = BigInt.asIntN(64, bigint) === bigint;
+    if (!isSigned && BigInt.asUintN(64, bigint) !== bigint) throw new RangeError("A bigint exceeds 64 bits.");
+    int64View.setBigInt64(0, bigint);
+    this.#byte(isSigned ? 0xd3 : 0xcf);
+    this.#copy(int64Bytes);
+  }
+
+  #byteArray(bytes: Uint8Array): void {
+    this.#sized(0xc4, bytes.length);
+    this.#copy(bytes);
+  }
+
+  #object(object: object): void {
+    const entries = Object.entries(object);
+    this.mapHeader(entries.length);
+    for (const [key, value] of entries) {
+      this.item(key);
+      this.item(value);
+    }
   }
 
   #array(items: readonly unknown[]): void {

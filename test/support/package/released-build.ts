@@ -17,7 +17,7 @@ export function whyNoRelease(commit: string): string | undefined {
  * @returns the folder of the entry points
  */
 export async function buildRelease(commit: string, ...entryPoints: string[]): Promise<string> {
-  const folder = resolve(".tmp", ["release", commit, ...entryPoints].join("-"));
+  const folder = resolve(".tmp", ["release", commit, ...entryPoints].join("-").replaceAll("/", "-"));
   if (existsSync(folder)) return folder;
   mkdirSync(".tmp", { recursive: true });
   const sources = mkdtempSync(`${folder}-`);

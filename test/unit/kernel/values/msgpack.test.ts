@@ -50,3 +50,33 @@ test.each(["true", "false"])(
     await expect(promisify(execFile)(process.execPath, words, { env })).resolves.toBeDefined();
   },
 );
+
+// Extensions cannot be removed, so this needs a process too.
+const OWN_USE = `
+import assert from "node:assert";
+import { addExtension, Packr } from "msgpackr";
+import { Value } from "./src/kernel/values/value.ts";
+const rows = Array.from({ length: 200 }, (_, id) => ({ id, bytes: Uint8Array.of(id) }));
+const values = [rows, [rows, undefined], [new Date(1), rows], new Set([undefined, 2n ** 63n])];
+const encode = (value) => Value.encode(value, { name: "messageBytes", bytes: 1e6 }, "value");
+const expected = values.map((value) => new Uint8Array(encode(value).bytes));
+for (const [type, Class] of [Date, Uint8Array, Array, Object].entries())
+  addExtension({ type, Class, write: () => "theirs", read: () => "theirs" });
+const packr = new Packr({ structures: [] });
+const arena = Buffer.alloc(65536);
+const encoded = values.map((value) => {
+  packr.useBuffer(arena);
+  packr.unpack(packr.pack({ audit: 1 }));
+  return encode(value);
+});
+arena.fill(0);
+assert.deepStrictEqual(encoded.map(({ bytes }) => new Uint8Array(bytes)), expected);
+assert.deepStrictEqual(encoded.map((value) => value.get()), values);
+packr.unpackMultiple(Buffer.concat([packr.pack({ audit: 1 }), packr.pack({ audit: 2 })]), () =>
+  assert.deepStrictEqual(encoded.map((value) => value.mutableCopy()), values),
+);`;
+
+test("a program's own buffer, extensions and structures in msgpackr do not change values", async () => {
+  const words = ["--import", "tsx", "--input-type=module", "--eval", OWN_USE];
+  await expect(promisify(execFile)(process.execPath, words)).resolves.toBeDefined();
+});

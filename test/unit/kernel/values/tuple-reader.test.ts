@@ -2,9 +2,9 @@ import { deepStrictEqual } from "node:assert";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
-import { pack, unpack } from "../../../../src/kernel/values/msgpack.ts";
-import { readTuples, readValue } from "../../../../src/kernel/values/tuple-reader.ts";
-import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
+import { pack, readValue, unpack } from "../../../../src/kernel/values/msgpack.ts";
+import { readTuples } from "../../../../src/kernel/values/tuple-reader.ts";
+import { anyTuples, EDGES, library, tupleOfSize } from "./tuples.ts";
 
 test.each(EDGES)("tuple reader decodes a number, string, list or byte array of size %i", (size) => {
   deepStrictEqual(readTuples(pack(tupleOfSize(size))), [tupleOfSize(size)]);
@@ -58,7 +58,7 @@ test("the custom MessagePack decoder agrees with the MessagePack library on vali
       return (error as Error).constructor;
     }
   };
-  for (const bytes of anyTuples(1_000).map(pack)) deepStrictEqual(readValue(bytes), unpack(bytes));
+  for (const bytes of anyTuples(1_000).map(pack)) deepStrictEqual(readValue(bytes), library.unpack(bytes));
   const packed = pack({ id: [1, -2, undefined, 0.5], at: { n: null } });
   for (let index = 0; index < packed.length; index += 1)
     for (const byte of [0x00, 0x80, 0x90, 0xa0, 0xc0, 0xc1, 0xd4, 0xd6]) {

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
-import { pack } from "../../../../src/kernel/values/msgpack.ts";
 import { TupleWriter } from "../../../../src/kernel/values/tuple-writer.ts";
-import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
+import { anyTuples, EDGES, library, tupleOfSize } from "./tuples.ts";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
@@ -9,7 +8,7 @@ test.each(EDGES)(
   "the tuple writer produces the same bytes as the MessagePack library (value size: %i)",
   (size) => {
     const tuple = tupleOfSize(size);
-    expect(hex(new TupleWriter().pack(tuple))).toBe(hex(pack(tuple)));
+    expect(hex(new TupleWriter().pack(tuple))).toBe(hex(library.pack(tuple)));
   },
 );
 
@@ -18,7 +17,7 @@ test("the custom MessagePack encoder matches the library's output across many wr
   const tuples = anyTuples(1_000);
   const written = tuples.map((one) => writer.pack(one));
   expect(new Set(written.map(({ buffer }) => buffer)).size).toBeGreaterThan(5);
-  expect(written.map(hex)).toEqual(tuples.map((one) => hex(pack(one))));
+  expect(written.map(hex)).toEqual(tuples.map((one) => hex(library.pack(one))));
 });
 
 test("a small message does not keep the buffer of a large one alive", () => {
@@ -31,7 +30,7 @@ test("short texts of every UTF-8 width have the same bytes as in the MessagePack
   const texts = [0x7f, 0x80, 0x7ff, 0x800, 0xd7ff, 0xe000, 0xffff, 0x1_0000].flatMap((code) =>
     Array.from({ length: 50 }, (_, count) => `é-${String.fromCodePoint(code).repeat(count)}`),
   );
-  expect(hex(new TupleWriter().pack(texts))).toBe(hex(pack(texts)));
+  expect(hex(new TupleWriter().pack(texts))).toBe(hex(library.pack(texts)));
 });
 
 test("a byte array that overstates its length is refused, instead of sending stale bytes", () => {

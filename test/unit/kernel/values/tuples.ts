@@ -1,4 +1,8 @@
 import fc from "fast-check";
+import { Packr } from "msgpackr";
+
+/** The reference for our own writer and reader. */
+export const library = new Packr({ useRecords: false, variableMapSize: true });
 
 /** Sizes at which MessagePack switches to another format, or the writer to another method. */
 export const EDGES = [0, 1, 15, 16, 31, 32, 127, 128, 255, 256, 4_096, 4_097, 65_535, 65_536];

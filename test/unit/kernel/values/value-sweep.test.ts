@@ -6,8 +6,8 @@ import { readState } from "../../../../src/features/objects/states/state-from-js
 import { writeState } from "../../../../src/features/objects/states/state-to-json.ts";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
 import { readRecentText } from "../../../../src/kernel/values/decoded-text-cache.ts";
-import { pack, unpack } from "../../../../src/kernel/values/msgpack.ts";
-import { readTuples, readValue } from "../../../../src/kernel/values/tuple-reader.ts";
+import { pack, readValue, unpack } from "../../../../src/kernel/values/msgpack.ts";
+import { readTuples } from "../../../../src/kernel/values/tuple-reader.ts";
 import { TupleWriter } from "../../../../src/kernel/values/tuple-writer.ts";
 import { Envelope, Value } from "../../../../src/kernel/values/value.ts";
 import { viewBytes } from "../../../../src/kernel/values/value-bytes.ts";
@@ -15,6 +15,7 @@ import { readText } from "../../../../src/kernel/values/value-text.ts";
 import { MAX_DEPTH, MAX_HOLES } from "../../../../src/kernel/values/value-walk.ts";
 import { mutablePayload, ownMessage, payloadOf, readPayload } from "../../../../src/wire/payload.ts";
 import { FLAT_KINDS, KINDS, range } from "../../sized-values.ts";
+import { library } from "./tuples.ts";
 
 // A fault at one exact length escapes random values, so these tests try every length.
 
@@ -190,7 +191,7 @@ describe("a shortcut agrees with the general path", () => {
     const tuple = [0.5, 1n, -70_000, "a".repeat(48), "€".repeat(20), new Uint8Array(70), undefined];
     const wrong = range(3_700, 4_096).filter((length) => {
       const message = [...[4_096, 4_096, 4_096, length, 60].map(KINDS["ASCII text"]), tuple];
-      return !isSame(new TupleWriter().pack(message), pack(message));
+      return !isSame(new TupleWriter().pack(message), library.pack(message));
     });
     expect(wrong).toEqual([]);
   });

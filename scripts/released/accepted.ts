@@ -12,6 +12,10 @@ export const RELEASE = "380389df";
  * no reason, fails the run.
  */
 export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "test/real/addons/http/values.test.ts": {
+    'the HTTP service rejects JSON that would lose data when parsed, and says where: "\\ud800"':
+      "A lone surrogate is no longer lost, so the message is delivered.",
+  },
   "test/unit/node/strict/strict-moves.test.ts": {
     "N2: a process that takes its strict name again and again gets messages in order":
       "The check of lease servers shifts the simulated delays. The release misses this share of deliveries on other seeds.",

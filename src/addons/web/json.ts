@@ -26,7 +26,7 @@ interface ConvertContext {
 function convert(value: unknown, context: ConvertContext): unknown {
   switch (typeof value) {
     case "string":
-      return context.isRepeat && !context.budget.hasRoomForText(value) ? TOO_LARGE : value.toWellFormed();
+      return context.isRepeat && !context.budget.hasRoomForText(value) ? TOO_LARGE : value;
     case "boolean":
       return value;
     case "number":
@@ -71,7 +71,7 @@ function convertChildren(value: object, context: ConvertContext): unknown {
     const part = inner((value as Record<string, unknown>)[key]);
     // Assignment would lose a key such as `__proto__`. `Object.fromEntries` would keep it, but is several times slower.
     if (key in converted) Object.defineProperty(converted, key, { ...DATA_PROPERTY, value: part });
-    else converted[key.toWellFormed()] = part;
+    else converted[key] = part;
   }
   return converted;
 }

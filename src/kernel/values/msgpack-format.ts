@@ -24,6 +24,7 @@ export function skipValue(bytes: Uint8Array, start: number): number {
  *
  * - `undefined`. It is an extension, and the program can replace those for all users of msgpackr with `addExtension`.
  * - A string of 32 bytes or more that starts with U+FEFF. Without its native addon, msgpackr drops this character.
+ * - A string with the header `STR_32`, which may have lone surrogates.
  */
 export function scan(bytes: Uint8Array, start: number): number {
   let sign = 1;
@@ -51,7 +52,7 @@ export function scan(bytes: Uint8Array, start: number): number {
       }
       if (token < 0xc4 || (token > 0xc6 && token < 0xd9)) continue;
       const length = readLength(bytes, head, size);
-      if (bytes[position] === 0xef && isTextWithBom(bytes, token, position)) sign = -1;
+      if (token === STR_32 || (bytes[position] === 0xef && isTextWithBom(bytes, token, position))) sign = -1;
       if (token < 0xdc) position += length;
       else pending += token < 0xde ? length : length * 2;
     }
@@ -81,6 +82,8 @@ export function unsupportedType(token: number): MalformedError {
   return new MalformedError(`a value of an unsupported type, 0x${token.toString(16)}`);
 }
 
+/** The widest header of a string. One with a lone surrogate always has it, so that readers need not search other strings. */
+export const STR_32 = 0xdb;
 /** The token (fixext 1) that encodes undefined, with extension type 0. */
 export const UNDEFINED = 0xd4;
 const REFUSED = Number.POSITIVE_INFINITY;

@@ -99,8 +99,7 @@ export class TreeEncoder {
       const key = keys[index] as string;
       const isValid = index < valid.length && key === valid[index];
       walk.at(key);
-      if (isValid) walk.countBytes(key.length + 1);
-      else walk.countKey(key);
+      walk.countText(key);
       // The decoder cannot safely assign keys of `Object.prototype`: `__proto__` would change the prototype, and assigning
       // `toString` fails in programs that freeze `Object.prototype`.
       if (!isValid && (key in Object.prototype || key === "__proto__")) return false;

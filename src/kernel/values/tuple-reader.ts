@@ -1,7 +1,8 @@
 import { appended, EMPTY } from "../collections/appended.ts";
 import { MalformedError } from "../errors/malformed.ts";
 import { readRecentText } from "./decoded-text-cache.ts";
-import { asPlain, readLength, truncatedError, UNDEFINED, unsupportedType } from "./msgpack-format.ts";
+import { asPlain, readLength, STR_32, truncatedError, UNDEFINED, unsupportedType } from "./msgpack-format.ts";
+import { fromWtf8 } from "./wtf8.ts";
 
 /** Deeper than any valid message or value is nested. */
 const MAX_DEPTH = 256;
@@ -84,7 +85,7 @@ class TupleReader {
   }
 
   #readWide(token: number, depth: number): unknown {
-    if (token === 0xdb) return this.#text(this.#take(this.#number(4))); // str 32
+    if (token === STR_32) return fromWtf8(this.#bytes, this.#take(this.#number(4)), this.#at);
     if (token === 0xdd) return this.#array(this.#number(4), depth); // array 32
     if (token >= 0xde) return this.#object(this.#number(token === 0xde ? 2 : 4), depth); // map 16, 32
     if (token === 0xd3) return readBigInt64BE.call(this.#bytes, this.#take(8));

@@ -1,6 +1,7 @@
 import { Buffer } from "node:buffer";
 import { appended } from "../collections/appended.ts";
-import { plainView, UNDEFINED } from "./msgpack-format.ts";
+import { plainView, STR_32, UNDEFINED } from "./msgpack-format.ts";
+import { toWtf8 } from "./wtf8.ts";
 
 /** Consecutive messages share a buffer of this size, which stays in memory as long as any of them does. */
 const SLAB_BYTES = 16 * 1024;
@@ -29,8 +30,8 @@ const { utf8Write } = Buffer.prototype as Buffer & {
 };
 
 /**
- * Encodes the same bytes as msgpackr, in steps if needed. That library cannot write for us, because all its users in a program
- * share one output buffer and one list of extensions.
+ * Encodes the same bytes as msgpackr, except that it keeps lone surrogates. That library cannot write for us, because all its
+ * users in a program share one output buffer and one list of extensions.
  */
 export class TupleWriter {
   #bytes = Buffer.alloc(0);
@@ -157,12 +158,18 @@ export class TupleWriter {
       units |= unit;
       bytes[at] = unit;
     }
-    if (length > MAX_UNMEASURED_UNITS) this.#longText(text);
-    else if (units >= 0x80) this.#unmeasuredText(text);
-    else {
+    if (units < 0x80) {
       this.#textHeader(length);
       this.#at = at;
-    }
+    } else if (!String.prototype.isWellFormed.call(text)) this.#illFormedText(text);
+    else if (length > MAX_UNMEASURED_UNITS) this.#longText(text);
+    else this.#unmeasuredText(text);
+  }
+
+  #illFormedText(text: string): void {
+    const content = toWtf8(text);
+    this.#header(STR_32, content.length, 4);
+    this.#copy(content);
   }
 
   #textHeader(length: number): void {

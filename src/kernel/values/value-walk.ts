@@ -68,16 +68,8 @@ export class ValueWalk {
     if (this.#bytes > this.#limit.bytes) throw tooLargeError(this.#path, this.#limit);
   }
 
-  /** Adds a string's size to the total, and checks that it can be encoded as UTF-8. */
   countText(text: string): void {
     this.countBytes(text.length + 1);
-    if (!String.prototype.isWellFormed.call(text))
-      throw this.invalid(text, "a string without lone surrogates");
-  }
-
-  countKey(key: string): void {
-    this.countBytes(key.length + 1);
-    if (!key.isWellFormed()) throw this.invalid(key, "an object whose keys have no lone surrogates");
   }
 
   /**

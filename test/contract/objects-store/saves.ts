@@ -1,5 +1,6 @@
 import { expect } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
+import { Value } from "../../../src/kernel/values/value.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 const ID = idOf("home");
@@ -13,6 +14,15 @@ export function describeSaves(test: StoreTest): void {
     expect(await store.save(ID, turn, 2, undefined)).toBe("saved");
     expect(await store.save(ID, turn, 2, undefined)).toBe("saved");
     expect(await read(store, ID)).toBeUndefined();
+  });
+
+  test("object store keeps a state with a lone surrogate", async ({ store }) => {
+    const state = { preview: "well done \ud83d" };
+    const { bytes } = Value.encode(state, { name: "stateBytes", bytes: MIB }, "state");
+    const { turn } = await take(store, ID);
+    await store.save(ID, turn, 1, { ...recordOf(""), state: bytes });
+    const { record } = await take(store, ID);
+    expect(record && Value.fromBytes(record.state).get()).toEqual(state);
   });
 
   test("object store rejects a save with a lower sequence number than the last one", async ({ store }) => {

@@ -47,7 +47,7 @@ interface Container {
 
 /**
  * Converts a stream of JSON objects, on one line each or indented, to MessagePack. Unlike `JSON.parse`, it needs no heap for a
- * value, and refuses what would be lost: inexact numbers, repeated keys and lone surrogates. Its errors quote no values.
+ * value, and refuses what would be lost: inexact numbers and repeated keys. Its errors quote no values.
  */
 export class JsonParser {
   /** Where the current object starts: from 1, as an editor counts. */
@@ -60,7 +60,9 @@ export class JsonParser {
   #expected: "a value" | "a key" | "a colon" | "a comma" = "a value";
   /** The position of the string that is being read, or -1. */
   #textAt = -1;
-  #isTextAscii = true;
+  /** Where the part of that string after its last lone surrogate starts, and whether that part is ASCII in the input. */
+  #partAt = 0;
+  #isPartAscii = true;
   #block: Buffer = Buffer.alloc(0);
   #at = 0;
   #line = 1;
@@ -101,7 +103,7 @@ export class JsonParser {
     if (byte === QUOTE) {
       if (this.#expected !== "a key") this.#expect("a value");
       this.#textAt = this.#out.open();
-      this.#isTextAscii = true;
+      this.#partAt = this.#out.length;
     } else if (byte === COMMA) {
       this.#expect("a comma");
       this.#expected = top?.isObject === true ? "a key" : "a value";
@@ -186,7 +188,7 @@ export class JsonParser {
     for (; end < block.length; end += 1) {
       const byte = block[end] as number;
       if (byte === QUOTE || byte === BACKSLASH || byte < SPACE) break;
-      if (byte >= 0x80) this.#isTextAscii = false;
+      if (byte >= 0x80) this.#isPartAscii = false;
     }
     this.#out.copy(block, this.#at, end);
     this.#at = end;
@@ -195,8 +197,8 @@ export class JsonParser {
     if (byte === BACKSLASH) return (isLast || end + MAX_ESCAPE_BYTES <= block.length) && this.#readEscape();
     if (byte !== QUOTE) throw this.#invalid("a string has a line break or control character");
     const at = this.#textAt;
-    if (!this.#isTextAscii && !isUtf8(this.#out.view().subarray(at + 1))) throw new Error(NOT_UTF8);
-    this.#out.close(at, "text", this.#out.length - at - 1);
+    this.#checkPart();
+    this.#out.close(at, "text", this.#out.length - at - 1, this.#partAt > at + 1);
     this.#textAt = -1;
     this.#at += 1;
     if (this.#expected === "a value") this.#endValue();
@@ -208,16 +210,25 @@ export class JsonParser {
     return true;
   }
 
+  /** A lone surrogate is valid only as an escape, so the parts between them are checked separately. */
+  #checkPart(): void {
+    if (!this.#isPartAscii && !isUtf8(this.#out.view().subarray(this.#partAt))) throw new Error(NOT_UTF8);
+    this.#isPartAscii = true;
+  }
+
   #readEscape(): true {
     const simple = ESCAPED.get(this.#block[this.#at + 1] as number);
     let point = simple ?? unitAt(this.#block, this.#at);
     if (point < 0) throw this.#invalid("a string has an invalid escape");
     if (point >= 0xd800 && point < 0xe000) {
       const low = unitAt(this.#block, this.#at + 6);
-      if (point >= 0xdc00 || low < 0xdc00 || low >= 0xe000)
-        throw this.#invalid("a string has a lone surrogate");
-      point = 0x1_0000 + (point - 0xd800) * 0x400 + (low - 0xdc00);
-      this.#at += 6;
+      if (point < 0xdc00 && low >= 0xdc00 && low < 0xe000) {
+        point = 0x1_0000 + (point - 0xd800) * 0x400 + (low - 0xdc00);
+        this.#at += 6;
+      } else {
+        this.#checkPart();
+        this.#partAt = this.#out.length + 3;
+      }
     }
     this.#at += simple === undefined ? 6 : 2;
     // UTF-8: a first byte that says how many follow, then six bits in each.

@@ -1,4 +1,6 @@
 import { HEADER_BYTES, pack, readLength, skipValue, unpack } from "../../../kernel/values/msgpack.ts";
+import { STR_32 } from "../../../kernel/values/msgpack-format.ts";
+import { fromWtf8 } from "../../../kernel/values/wtf8.ts";
 
 // MessagePack, read and written token by token. A state of 16 MiB can take a gigabyte of heap as JavaScript values, so exports
 // and imports convert between bytes and JSON without building them.
@@ -45,8 +47,10 @@ export class PackedReader {
   }
 
   text(): string {
+    const token = this.bytes[this.at];
     const size = this.size();
     this.at += size;
+    if (token === STR_32) return fromWtf8(this.bytes, this.at - size, this.at);
     return this.bytes.toString(undefined, this.at - size, this.at);
   }
 
@@ -132,14 +136,14 @@ export class ByteWriter {
     return this.#extend(1);
   }
 
-  /** Writes the shortest header, as `pack` does, and moves the content if that needs more than one byte. */
-  close(at: number, kind: keyof typeof HEADERS, size: number): void {
+  /** Writes the same header as `pack`, and moves the content if that needs more than one byte. */
+  close(at: number, kind: keyof typeof HEADERS, size: number, hasLoneSurrogate = false): void {
     const [short, shortSizes, wide] = HEADERS[kind];
-    if (size < shortSizes) {
+    if (size < shortSizes && !hasLoneSurrogate) {
       this.bytes[at] = short + size;
       return;
     }
-    const length = kind === "text" && size < 0x100 ? 1 : size < 0x1_0000 ? 2 : 4;
+    const length = hasLoneSurrogate || size >= 0x1_0000 ? 4 : kind === "text" && size < 0x100 ? 1 : 2;
     const end = this.#extend(length);
     this.bytes.copyWithin(at + 1 + length, at + 1, end);
     this.bytes[at] = length === 1 ? TEXT_8 : length === 2 ? wide : wide + 1;

@@ -67,7 +67,6 @@ describe("JSON values in an HTTP body", () => {
     [`{"id":${ID}}`, "message.id is a number that loses digits"],
     ['{"a":[1e400]}', "message.a[0] is a number that does not fit"],
     ['{"a":1,"a":2}', "message.a appears twice"],
-    ['"\\ud800"', "lone surrogate"],
   ])(
     "the HTTP service rejects JSON that would lose data when parsed, and says where: %s",
     async (message, why) => {
@@ -76,6 +75,12 @@ describe("JSON values in an HTTP body", () => {
       expect([status, JSON.parse(text).detail]).toEqual([400, expect.stringContaining(why)]);
     },
   );
+
+  test("the HTTP service keeps lone surrogates in a message and its answer", async () => {
+    const message = '{"\\udc00":"cut \\ud83d"}';
+    const { status, text } = await ask("POST", "/v1/call", `{"to":{"name":"echo"},"message":${message}}`);
+    expect([status, text]).toEqual([200, expect.stringContaining(message)]);
+  });
 
   test("the HTTP service rejects metadata with a number that would lose digits", async () => {
     const { body } = await served.client.get("/livez");

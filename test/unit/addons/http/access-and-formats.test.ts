@@ -210,7 +210,7 @@ describe("toJson", () => {
     ["a Date", new Date(0), { $date: "1970-01-01T00:00:00.000Z" }],
     ["an Error", new Error("no"), { $error: { name: "Error", message: "no" } }],
     ["an object with a __proto__ key", JSON.parse('{"__proto__": 1}'), JSON.parse('{"__proto__": 1}')],
-    ["a lone surrogate", "\ud800", "\ufffd"],
+    ["a lone surrogate", { "\udc00": "\ud800" }, { "\udc00": "\ud800" }],
     ["a circular object", circle, { self: { $deep: true } }],
     ["a sparse array", Array(1).concat(1), [null, 1]],
   ])("the HTTP service converts %s to a JSON-safe form", (_label, value, json) => {

@@ -27,6 +27,18 @@ describe("value encoding", () => {
     );
   });
 
+  test("a string with lone surrogates arrives unchanged, in any place and at any length", () => {
+    const unit = fc.constantFrom(..."aé\ud7ff\ue000\ufffd\ufeff😀", "\ud800", "\udbff", "\udc00", "\udfff");
+    const padding = fc.constantFrom(0, 25, 45, 250, 510, 4_090, 65_530);
+    fc.assert(
+      fc.property(fc.string({ unit }), padding, (end, length) => {
+        const text = end + "x".repeat(length) + end;
+        for (const input of [text, { [text]: [text] }, new Map([[text, [Object(end), new RegExp(end)]]])])
+          expect(isDeepStrictEqual(received(input), input)).toBe(true);
+      }),
+    );
+  });
+
   test("a Buffer of 35 bytes and an array of 58 numbers do not arrive as strings", () => {
     for (const input of [Buffer.alloc(35, 200), Array(58).fill(1)]) expect(received(input)).toEqual(input);
   });
@@ -228,14 +240,6 @@ describe("unsupported values", () => {
     ["a function as a key of a Map", { map: new Map([[() => 1, 1]]) }, "message.map key 0"],
     ["a function in a Set", { set: new Set([1, () => 1]) }, "message.set item 1"],
     ["a function as an error's cause", new Error("e", { cause: () => 1 }), "message.cause"],
-    ["a lone surrogate", { text: "a\udc00" }, "message.text"],
-    ["a lone surrogate in a key", { "\ud800": 1 }, 'message["\\ud800"]'],
-    ["a lone surrogate in a value that also has a Map", [new Map(), "a\udc00"], "message[1]"],
-    [
-      "a lone surrogate in a regular expression",
-      [/\ud800/, new RegExp(String.fromCharCode(0xd800))],
-      "message[1].source",
-    ],
   ])("value encoding refuses %s and reports the path", (_what, input, path) => {
     const attempt = () => encode(input);
     expect(attempt).toThrow(InvalidArgumentError);

@@ -92,6 +92,28 @@ test("every supported value type survives export to JSON and import", async () =
   await expectState('{"key":"k","state":{"$bytes":"AQ=="}}', Uint8Array.of(1));
 });
 
+test("a state with lone surrogates survives export and import", async () => {
+  for (const text of [
+    "\udc00\udc00",
+    "$\udfff",
+    "\ud800\udbff",
+    "é\ud800\ue000😀",
+    `${"x".repeat(300)}\ud83d`,
+  ])
+    for (const value of [
+      text,
+      { [text]: text, next: "é" },
+      new Map([[text, [new RegExp(text), { [text]: 1 }]]]),
+    ])
+      await expectState(await lineOf(value), value, 5);
+  await expectState('{"key":"k","state":"é\\ud83d😀"}', "é\ud83d😀");
+});
+
+test("an import refuses invalid UTF-8 beside an escaped lone surrogate", async () => {
+  for (const text of ["\xed\xa0\x80", "\xe9\\ud800", "\\ud800\xed\xb0\x80"])
+    await expect(read(Buffer.from(`{"key":"k","state":"${text}"}`, "latin1"))).rejects.toThrow("UTF-8");
+});
+
 test("any state round-trips through JSON to the same bytes, also when indented or read in small blocks", async () => {
   const text = fc.string({ unit: "binary", maxLength: 40, size: "max" });
   const value = fc.anything({
@@ -215,7 +237,7 @@ test.each([
     withState(state),
     "not valid JSON",
   ]),
-  [withState('"\\ud800secret"'), "lone surrogate"],
+  ['{"key":"\\ud800","state":"secret"}', "key must be"],
   [withState("[0,12345678901234567890]"), "state[1] loses digits"],
   [withState('{"a":{"b":"secret","b":1}}'), "state.a.b appears twice"],
   [withState(`{${manyKeys},"k3":1}`), "state.k3 appears twice"],

@@ -112,10 +112,6 @@ test.each([
   ['{"key":"\\u12g4"}', "column 9: a string has an invalid escape"],
   ['{"key":"\\u12', "column 9: a string has an invalid escape"],
   ['{"key":"a\u001f"}', "column 10: a string has a line break or control character"],
-  ...["\\udc00\\udc00", "\\udfff", "\\ud800\\udbff", "\\ud800\\ue000"].map((units) => [
-    `{"key":"${units}"}`,
-    "column 9: a string has a lone surrogate",
-  ]),
 ])(
   "a state import reports the position of a JSON syntax error, however the input is chunked: %j",
   async (input, problem) => {

@@ -12,6 +12,13 @@ export const RELEASE = "380389df";
  * no reason, fails the run.
  */
 export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "src/bus/embedded/limits.ts": {
+    "BROKER_LIMITS.maxPayload was *": "The embedded bus refused messages that limits.messageBytes allows.",
+  },
+  "test/real/bus/broker.test.ts": {
+    "the embedded broker answers invalid input with an error and drops only that client: an oversized payload":
+      "The embedded bus now accepts 2 MB.",
+  },
   "test/real/addons/http/values.test.ts": {
     'the HTTP service rejects JSON that would lose data when parsed, and says where: "\\ud800"':
       "A lone surrogate is no longer lost, so the message is delivered.",

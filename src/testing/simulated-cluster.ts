@@ -5,6 +5,7 @@ import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
+import { MAX_FRAME_BYTES } from "../wire/frame.ts";
 import { flushMicrotasks, repeatInImmediates } from "./flush-microtasks.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
 import { ProcessClock } from "./process-clock.ts";
@@ -19,7 +20,7 @@ interface SimulatedClusterOptions {
   readonly bytesPerSecond?: number | undefined;
   /** Returns the bus server of the node with this name. By default all nodes share one. */
   readonly serverOf?: ((name: string) => string) | undefined;
-  /** The bus's maximum frame size. */
+  /** The bus's maximum frame size. By default that of NATS, until a node's `limits.messageBytes` needs more. */
   readonly frameBytes?: number | undefined;
   /** A tracing hook, called with one log line per event. */
   readonly onLog?: ((who: string, what: string, kind: LogKind) => void) | undefined;
@@ -106,6 +107,9 @@ export class SimulatedCluster {
       resolve,
       name,
     });
+    // A frame also carries a call's metadata and other fields, so the bus needs room beyond the limit.
+    if (this.#options.frameBytes === undefined && settings.limits.messageBytes > this.network.maxPayload / 2)
+      this.network.maxPayload = MAX_FRAME_BYTES;
     this.#options.skipper?.extend(clock, settings);
     const bus = this.network.bus(name, { serverId: this.#options.serverOf?.(name) });
     const connect: typeof bus.connect = (given) =>

@@ -1,6 +1,6 @@
 /** Limits of the embedded broker. It serves one machine, so they guard against mistakes rather than load. */
 export interface BrokerLimits {
-  /** Maximum message size, including headers. Same as in NATS. */
+  /** Maximum message size, including headers. It fits the largest frame, because the host does not know other nodes' limits. */
   readonly maxPayload: number;
   /** Maximum length of a protocol line, without the payload. Same as in NATS. */
   readonly controlLineBytes: number;
@@ -21,7 +21,7 @@ export interface BrokerLimits {
 }
 
 export const BROKER_LIMITS: BrokerLimits = {
-  maxPayload: 1_048_576,
+  maxPayload: 8 * 1_048_576,
   controlLineBytes: 4_096,
   pendingBytes: 64 * 1_048_576,
   clients: 1_000,

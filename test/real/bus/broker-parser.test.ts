@@ -127,7 +127,7 @@ describe("the broker's parser", () => {
     ["a SUB with too many arguments", "SUB a b c d e f g\r\n", "Parser Error"],
     ["an UNSUB without arguments", "UNSUB\r\n", "Parser Error"],
     ["an UNSUB with a non-numeric limit", "UNSUB 1 x\r\n", "Parser Error"],
-    ["a payload over the size limit", "PUB a 1048577\r\n", "Maximum Payload Violation"],
+    ["a payload over the size limit", "PUB a 8388609\r\n", "Maximum Payload Violation"],
     ["an overlong command line", `SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
     ["an overlong line that never ends", "x".repeat(5_000), "Maximum Control Line Exceeded"],
   ])("the embedded NATS broker's parser rejects invalid input: %s", (_label, wire, violation) => {

@@ -145,7 +145,7 @@ describe("the embedded broker with misbehaving clients", () => {
     ["an HTTP request", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "Unknown Protocol Operation"],
     ["a payload longer than declared", "PUB t 5\r\nabcdefgh\r\n", "Parser Error"],
     ["an overlong command line", `PUB ${"x".repeat(10_000)}`, "Maximum Control Line Exceeded"],
-    ["an oversized payload", "PUB t 2000000\r\n", "Maximum Payload Violation"],
+    ["an oversized payload", "PUB t 9000000\r\n", "Maximum Payload Violation"],
     ["a CONNECT with invalid JSON", "CONNECT {nonsense\r\n", "Parser Error"],
     [
       "binary garbage",

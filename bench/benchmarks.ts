@@ -14,6 +14,7 @@ import { memberMemory, nameMemory, objectMemories } from "./benchmarks/memory.ts
 import { objectMoves } from "./benchmarks/moves.ts";
 import { overloads } from "./benchmarks/overload.ts";
 import { postgresRows } from "./benchmarks/postgres.ts";
+import { prefixes } from "./benchmarks/prefixes.ts";
 import { lookups, memberLists } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { serviceRows } from "./benchmarks/services.ts";
@@ -30,6 +31,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   deliveries,
   textDeliveries,
   ...topicRows,
+  prefixes,
   calls,
   objectCalls,
   hotObject,

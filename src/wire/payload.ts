@@ -1,6 +1,5 @@
 import { Value } from "../kernel/values/value.ts";
 import { copyBytes, isBuffer, isBytes, viewBytes } from "../kernel/values/value-bytes.ts";
-import { ValueCopier } from "../kernel/values/value-copier.ts";
 import { readText } from "../kernel/values/value-text.ts";
 
 /** A message, decoded as far as all its receivers can share it. */
@@ -85,5 +84,5 @@ export function isShared(message: unknown): boolean {
 /** Returns one receiver's own copy of a message that is not shared. */
 export function copyOf(message: unknown): unknown {
   if (message instanceof Uint8Array) return copyBytes(message, isBuffer(message));
-  return message instanceof ValueCopier ? message.copy() : (message as Value).getSharingParts();
+  return (message as Value).getSharingParts();
 }

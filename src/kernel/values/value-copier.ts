@@ -21,6 +21,10 @@ interface OwnPart {
   readonly items: number | undefined;
 }
 
+/** Sizes in V8. */
+const OWN_PART_BYTES = 96;
+const REFERENCE_BYTES = 48;
+
 /**
  * Copies a decoded value for each of its readers. A copy has its own version of each part that is not frozen, and of each part
  * that leads to one. All copies share the rest. Shared references and cycles within a copy are those of the original.
@@ -28,6 +32,8 @@ interface OwnPart {
 export class ValueCopier {
   /** The root is first. */
   readonly #parts: readonly OwnPart[];
+  /** The memory that the copier takes in addition to the decoded value. */
+  readonly overheadBytes: number;
 
   /** @param original a decoded value that is not deeply frozen. The copier takes it over, so no reader may get it */
   constructor(original: object) {
@@ -61,9 +67,12 @@ export class ValueCopier {
       parts.push({ create, source, isFrozen: !Object.isExtensible(part), holders, items: itemsOf.get(part) });
     }
     // Mailboxes keep a copier for each message, so release the parts that copies replace, and the array's spare capacity.
+    this.overheadBytes = parts.length * OWN_PART_BYTES;
     for (const { holders } of parts)
-      for (let at = holders; at !== undefined; at = at.next)
+      for (let at = holders; at !== undefined; at = at.next) {
         ((parts[at.holder] as OwnPart).source as Part)[at.key] = null;
+        this.overheadBytes += REFERENCE_BYTES;
+      }
     this.#parts = parts.slice();
   }
 

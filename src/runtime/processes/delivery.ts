@@ -1,4 +1,5 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
+import { type Copier, queuedCopierOf } from "../../kernel/values/queued-copier.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
 import type { RouteMark } from "../../wire/message-wire.ts";
@@ -64,7 +65,7 @@ export class Delivery {
     if (receivers === 1 || isShared(content)) return new Delivery(payload, from);
     const delivery = new Delivery({ bytes, content: undefined, trace }, from);
     // In both cases the content is a view into a frame's buffer, which does not live long enough.
-    delivery.#content = content instanceof Value ? content.copier() : copyOf(content);
+    delivery.#content = content instanceof Value ? queuedCopierOf(content) : copyOf(content);
     delivery.#isCopied = true;
     return delivery;
   }
@@ -77,7 +78,9 @@ export class Delivery {
 
   /** The decoded, read-only message. */
   get message(): unknown {
-    return this.#isCopied ? copyOf(this.#content) : this.#content;
+    const content = this.#content;
+    if (!this.#isCopied) return content;
+    return content instanceof Uint8Array ? copyOf(content) : (content as Copier).copy();
   }
 }
 

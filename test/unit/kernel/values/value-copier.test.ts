@@ -6,6 +6,7 @@ import { Value } from "../../../../src/kernel/values/value.ts";
 import { Delivery } from "../../../../src/runtime/processes/delivery.ts";
 import { ownMessage, readPayload } from "../../../../src/wire/payload.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
+import { heapUsed } from "../../../support/memory/heap.ts";
 import { anyValue, encode } from "../../any-value.ts";
 
 const MEMORY = Uint8Array.from({ length: 16 }, (_, index) => index).buffer;
@@ -80,6 +81,8 @@ const READERS: Record<string, (bytes: Uint8Array) => () => unknown> = {
     const delivery = Delivery.forMany(readPayload(bytes, 0, bytes.length), undefined, 3);
     // A delivery outlives its frame.
     bytes.fill(0);
+    // The first readers of a value with many mutable parts decode it.
+    for (const message of [delivery.message, delivery.message]) changeAll(message);
     return () => delivery.message;
   },
   "separate deliveries"(bytes) {
@@ -123,7 +126,7 @@ test.each([
 ])("members on one node share the rows beside a %s", async (_, stamp) => {
   const shells = new Shells("shared-parts");
   const [a, b] = await shells.startAll("a", "b");
-  const sent = { stamp, rows: [{ id: 1 }] };
+  const sent = { stamp, rows: Array.from({ length: 50 }, (_, id) => ({ id })) };
   const received: (typeof sent)[] = [];
   for (const node of [a, a, b, b])
     node.groups.join(
@@ -136,4 +139,16 @@ test.each([
   expect(received).toEqual([sent, sent, sent, sent]);
   expect(new Set(received.map(({ rows }) => rows)).size).toBe(2);
   expect(new Set(received.map(({ stamp }) => stamp)).size).toBe(4);
+});
+
+test.each([
+  ["a Date in each row", Array.from({ length: 100 }, (_, id) => ({ id, at: new Date(id) }))],
+  ["one Date in many places", new Array(1_000).fill(new Date(5))],
+])("a queued broadcast with %s takes no more memory than is counted", (_, message) => {
+  const { bytes } = encode(message);
+  const before = heapUsed();
+  const queued = Array.from({ length: 1_000 }, () =>
+    Delivery.forMany(readPayload(bytes, 0, bytes.length), undefined, 2),
+  );
+  expect(heapUsed() - before).toBeLessThan(queued.reduce((sum, delivery) => sum + delivery.bytes, 0));
 });

@@ -25,7 +25,7 @@ export const EXIT = {
   ok: 0,
   failed: 1,
   usage: 2,
-  /** No process holds the name, the group is empty, or the service has no instance. */
+  /** No process holds the name, the group is empty, the service has no instance, or the node does not exist. */
   noTarget: 3,
   /** The bus, a majority of the lease servers, or the called process did not respond. */
   unreachable: 4,

@@ -8,6 +8,7 @@ import { addCall } from "./commands/call.ts";
 import { addCompletion } from "./commands/completion.ts";
 import { addDoctor } from "./commands/doctor.ts";
 import { addGroups } from "./commands/groups.ts";
+import { addInspect } from "./commands/inspect.ts";
 import { addJoin } from "./commands/join.ts";
 import { addNames } from "./commands/names.ts";
 import { addNodes } from "./commands/nodes.ts";
@@ -42,6 +43,7 @@ const COMMANDS: readonly AddCommand[] = [
   addSend,
   addRegister,
   addTop,
+  addInspect,
   addDoctor,
   addPrograms,
   addCompletion,
@@ -52,7 +54,7 @@ A MESSAGE is JSON or plain text. Without one, the command reads it from standard
 the cluster as a node of its own, and leaves when it is done.
 
 Environment: ROLLCALL_CLUSTER, ROLLCALL_SECRET, NATS_URL, NATS_CREDS, REDIS_URLS, ROLLCALL_LEASES, LOG_LEVEL and
-more: docs/cli.md. Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 no holder, member or instance, 4 no answer,
+more: docs/cli.md. Exit codes: 0 success, 1 failure, 2 wrong arguments, 3 no holder, member, instance or node, 4 no answer,
 5 the name is taken or was lost, 128 + signal.`;
 
 /** @param args the words of the command line, which errors must not repeat */

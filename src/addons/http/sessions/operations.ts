@@ -28,6 +28,7 @@ import type { Clock } from "../../../kernel/time/clock.ts";
 import {
   checkPubSubName,
   checkTopic,
+  prefixGroupsOf,
   subscriberGroupPrefix,
 } from "../../../kernel/validation/topic-names.ts";
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
@@ -200,7 +201,10 @@ export class Operations {
     if (!onBus.some((member) => member.node === node.id)) await this.#withWaitLimit(() => node.settled());
     pubsub.broadcast(topic, message);
     // This node keeps its routing if a deploy changes that of the others to "table".
-    if (groups.count(subscribers) > 0) groups.publish(subscribers, message);
+    const usesTable = (group: string): boolean =>
+      groups.sharedMembers(group).some((member) => onBus.every((other) => other.node !== member.node));
+    if (groups.count(subscribers) > 0 || prefixGroupsOf(name, topic).some(usesTable))
+      groups.publish(subscribers, message);
     return null;
   }
 

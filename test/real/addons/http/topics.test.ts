@@ -86,9 +86,12 @@ describe.each([
 test("a server that has used the bus still reaches subscribers whose routing has changed to table", async () => {
   createPubSub(gateway.node, { name: "changed", routing: "bus" });
   const received = collect(createPubSub(app.node, { name: "changed" }), "news");
+  const orders = createPubSub(app.node, { name: "changed" }).matching({ prefix: "orders:" }).messages();
   await Promise.all([gateway.node.settled(), app.node.settled()]);
   expect(await publish("news", "?pubsub=changed", 1)).toMatchObject({ body: { nodes: null } });
   await eventually(() => received.length === 1);
+  await publish("orders:7", "?pubsub=changed", 2);
+  expect((await orders.next()).value).toEqual({ topic: "orders:7", message: 2 });
 });
 
 test("an invalid topic, pub-sub name or query parameter is refused", async () => {

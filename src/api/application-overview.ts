@@ -54,6 +54,7 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
   return async () => {
     const reports = await collector.collect(node.nodes().map(({ id }) => id));
     const groups = node.groups.list();
+    const refusals = samplesOf(reports, ({ refused = 0 }, id) => [{ name: id, size: 0, count: refused }]);
     return {
       processes: processTrafficIn(reports),
       services: servicesIn(node, groups, reports),
@@ -69,6 +70,7 @@ export function openApplicationOverview(node: ClusterNode, clock: Clock) {
         serviceNames: namesOf(latest?.services ?? [], ({ name }) => name).slice(0, MAX_EXAMPLES),
         objects: sumOf(latest?.objects ?? [], ({ name, size }) => (isInternalType(name) ? 0 : size)),
         clients: sumOf(latest?.clients ?? [], ({ size }) => size),
+        refused: counterOf(refusals.get(id) ?? [], "count", "rate"),
       })),
       maxBucketMs: Math.max(...LATENCY_BUCKETS_MS),
     };
@@ -170,15 +172,15 @@ function clientsIn(kind: ClientReport["name"], reports: Reports) {
 /** Returns the samples of all nodes, by the name of their row. */
 export function samplesOf(
   reports: Reports,
-  rowsOf: (report: ApplicationReport) => readonly ReportRow[],
+  rowsOf: (report: ApplicationReport, node: NodeId) => readonly ReportRow[],
 ): ReadonlyMap<string, readonly Sample[]> {
   const samples = new Map<string, Sample[]>();
   for (const [node, { latest, previous }] of reports) {
     if (latest === undefined) continue;
     const spanMs = latest.atMs - (previous ?? latest).atMs;
     const hasRates = previous !== undefined && spanMs > 0 && spanMs <= MAX_RATE_SPAN_MS;
-    const earlier = mergeByName(hasRates ? rowsOf(previous) : []);
-    for (const row of mergeByName(rowsOf(latest)).values()) {
+    const earlier = mergeByName(hasRates ? rowsOf(previous, node) : []);
+    for (const row of mergeByName(rowsOf(latest, node)).values()) {
       const before = earlier.get(row.name);
       // A counter falls if its server has been replaced, or its room was forgotten.
       const rateOf = (field: CounterField) =>

@@ -1,5 +1,6 @@
 import type { MethodStats } from "../features/methods/metrics.ts";
 import type { FailingObject } from "../features/objects/host-report.ts";
+import type { ObjectTypeStats } from "../features/objects/metrics.ts";
 import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
 import { sumOf } from "../kernel/telemetry/gauges.ts";
@@ -62,6 +63,8 @@ export interface ApplicationReport {
   readonly unanswered?: readonly ReportRow[];
   /** The rows `calls` and `messages`: what this node has sent to names, strict names, groups and pids. */
   readonly processes?: readonly ReportRow[];
+  /** Messages and calls that this node has refused or discarded. 0.6.0 does not report them. */
+  readonly refused?: number;
 }
 
 /** Unlike `stats()`, this visits no process. */
@@ -92,6 +95,7 @@ export function applicationReportOf(
     ),
     clients: [...sources].slice(0, MAX_REPORTED_SOURCES).map((source) => source()),
     serviceCount: served.length,
+    refused: refusedOf(counts, Object.values(byType)),
     processes: [
       { name: "calls", size: 0, count: calls, errors: sumOf(Object.values(failures), (count) => count) },
       { name: "messages", size: 0, count: counts.messagesSent },
@@ -103,6 +107,20 @@ export function applicationReportOf(
       lastCalled: outgoing[target].lastFailed.get(code),
     })),
   };
+}
+
+function refusedOf({ discarded, messages }: NodeCore["counts"], types: readonly ObjectTypeStats[]): number {
+  // Sending to an ended process is routine. `messages` already has the full mailboxes and the objects' shed calls.
+  const others = [
+    { ...discarded, noReceiver: 0, mailboxFull: 0 },
+    ...types.map(({ refusals }) => ({ ...refusals, timeoutMs: 0 })),
+  ];
+  return (
+    messages.refused +
+    messages.mailboxFull +
+    messages.shedCalls +
+    sumOf(others.flatMap(Object.values), Number)
+  );
 }
 
 function busiest(rows: ReportRow[]): readonly ReportRow[] {

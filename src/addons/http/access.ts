@@ -67,7 +67,7 @@ export function checkToken(candidate: string): string {
 /** Returns the permission that a request needs, or undefined if it needs no token. */
 export function requiredScope(method: string, path: string): AccessScope | undefined {
   if (!path.startsWith("/v1/")) return path === "/metrics" ? "read" : undefined;
-  if (path.startsWith("/v1/states")) return "admin";
+  if (path.startsWith("/v1/states") || path === "/v1/inspect") return "admin";
   if (path.startsWith("/v1/sessions")) return "write";
   if (method === "GET" || method === "HEAD") return "read";
   return method === "DELETE" ? "admin" : "write";

@@ -14,6 +14,7 @@ import { headersOf } from "./problem-headers.ts";
 import { addApplicationRoute } from "./routes/application.ts";
 import { addClusterRoutes } from "./routes/cluster.ts";
 import { addHealthRoutes } from "./routes/health.ts";
+import { addInspectRoute } from "./routes/inspect.ts";
 import { addObjectRoutes } from "./routes/objects.ts";
 import { addPage } from "./routes/page.ts";
 import { addServiceRoutes } from "./routes/services.ts";
@@ -67,6 +68,7 @@ export function createApp(
   addSessionRoutes(app, parts);
   addClusterRoutes(app, parts);
   addApplicationRoute(app, parts);
+  addInspectRoute(app, parts);
   addServiceRoutes(app, parts);
   addObjectRoutes(app, parts);
   addStateRoutes(app, parts);
@@ -110,7 +112,9 @@ function addChecks(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
     const needed = requiredScope(method, path);
     // The forwarding server has already checked the token. Admin requests are never forwarded.
     const isChecked = needed !== "admin" && isForwarded(c.env.incoming);
-    if (needed !== undefined && !isChecked) access.check(needed, credentials);
+    // Unlike the other admin routes, this one is open on a server without tokens.
+    const mayInspect = path === "/v1/inspect" && access.isAdminOrOpen(credentials.authorization);
+    if (needed !== undefined && !isChecked && !mayInspect) access.check(needed, credentials);
     else if (!PROBE_PATHS.has(path)) access.checkHostAndOrigin(credentials);
     await next();
   });

@@ -7,6 +7,8 @@ import { ServiceError } from "../web/problem.ts";
 /* Other nodes' reports on their load, and on the calls of their objects and services. */
 
 export const count = (description: string) => z.number().openapi({ description });
+export const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
+  z.array(z.object(shape)).readonly().openapi({ description });
 const usage = (description: string) =>
   z.object({ used: z.number(), limit: z.number() }).openapi({ description });
 

@@ -11,6 +11,7 @@ import { drawApplication, drawCoverage, recordTrends } from "./views/application
 import { drawDiagram } from "./views/diagram.js";
 import { createElement, element, reconcile, setParts, setText } from "./views/dom.js";
 import { drawGroups } from "./views/groups.js";
+import { restartInspection } from "./views/inspection.js";
 import { closeStates } from "./views/type-states.js";
 
 /* Events update the model immediately. The page is redrawn at most once per frame, and the long lists less often. */
@@ -46,6 +47,7 @@ let isTimelinePaused = false;
 const access = new Access(() => {
   useToken(access.token);
   closeStates();
+  restartInspection();
   // The new token may not allow the names of rooms.
   for (const entry of application?.clients ?? []) entry.rooms = null;
   live.start();
@@ -255,6 +257,7 @@ pauseButton.addEventListener("click", () => {
   setText(pauseButton, isTimelinePaused ? "Continue" : "Hold");
   invalidateLists();
 });
+element("inspect").addEventListener("toggle", restartInspection);
 element("scope").addEventListener("change", (event) => {
   const chosen = /** @type {HTMLSelectElement} */ (event.target).value;
   location.search = new URLSearchParams({ scope: chosen }).toString();

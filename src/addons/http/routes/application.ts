@@ -1,12 +1,10 @@
 import type { OpenAPIHono } from "@hono/zod-openapi";
 import { z } from "@hono/zod-openapi";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
-import { count, latency, strings } from "../reports.ts";
+import { count, latency, list, strings } from "../reports.ts";
 import { familyViews, singletonView } from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
 
-const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
-  z.array(z.object(shape)).readonly().openapi({ description });
 const flag = (description: string) => z.boolean().openapi({ description });
 const counter = (description: string) =>
   z
@@ -104,6 +102,7 @@ export const applicationView = z.object({
     serviceNames: strings("Up to three of its services"),
     objects: z.number(),
     clients: z.number(),
+    refused: counter("Messages and calls that it refused or discarded, except for lack of a receiver"),
   }),
   maxBucketMs: count("The highest latency that percentiles can show"),
 });

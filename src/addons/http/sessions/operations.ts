@@ -16,6 +16,7 @@ import {
   type Address,
   type ClusterNode,
   createPubSub,
+  type InspectOptions,
   type MonitorTarget,
   type ObjectAddress,
   type Scope,
@@ -231,6 +232,10 @@ export class Operations {
     const [view] = await this.#withWaitLimit(() => servicesOf(this.#options.node, name));
     if (view !== undefined) return view;
     throw new ServiceError("NOT_FOUND", `No node serves ${JSON.stringify(name)}.`);
+  }
+
+  inspect(options: InspectOptions) {
+    return this.#withWaitLimit(() => this.#options.node.inspect(options));
   }
 
   loadOfNode(target: string) {

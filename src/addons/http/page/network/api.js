@@ -27,17 +27,19 @@ export function hasToken() {
 
 /**
  * @param {string} url
+ * @param {AbortSignal} [signal]
  * @returns {Promise<any>}
  * @throws {ApiError}
  */
-export async function getJson(url) {
+export async function getJson(url, signal) {
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
   /** @type {Record<string, string>} */
   const headers = accessToken === undefined ? {} : { authorization: `Bearer ${accessToken}` };
   try {
     const response = await fetch(url, {
       cache: "no-store",
       headers,
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     });
     if (response.ok) return await response.json();
     const problem = await response.json().catch(() => ({}));

@@ -25,7 +25,8 @@ import { showStates } from "./type-states.js";
 
 /**
  * @import { Clients, Counter, Family, ObjectType, Row, Service, Singleton, Unanswered } from "../model/application-rows.js"
- * @typedef {{ node: string, status: string, services: number, serviceNames: string[], objects: number, clients: number }} Workload
+ * @typedef {{ node: string, status: string, services: number, serviceNames: string[], objects: number, clients: number,
+ *   refused?: Counter }} Workload
  * @typedef {{ services: Service[], objects: ObjectType[], singletons: Singleton[], clients: Clients[], nodes: Workload[],
  *   unanswered: Unanswered[], processes: Record<"calls" | "errors" | "messages", Counter>, families?: Family[], maxBucketMs: number }} Application
  * @typedef {"service" | "unanswered" | "object" | "client" | "singleton"} Kind
@@ -140,7 +141,12 @@ function sum(values) {
  */
 export function drawCoverage(id, lead, nodes) {
   const earlier = "earlier version of Rollcall";
-  const reasons = { silent: "no answer", unavailable: earlier, unsupported: earlier };
+  const reasons = {
+    silent: "no answer",
+    unanswered: "no answer",
+    unavailable: earlier,
+    unsupported: earlier,
+  };
   const parts = Object.entries(reasons).flatMap(([key, why]) => {
     const names = nodes.flatMap(({ node, reason }) =>
       reason === key && !isOneOffNode(node) ? nodeName(node) : [],

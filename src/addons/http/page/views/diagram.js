@@ -80,7 +80,7 @@ export function drawDiagram(model, nowMs) {
     createNode,
     (group, node) => updateNode(group, node, positions),
   );
-  drawNodeList(nodes);
+  drawNodeList(nodes, model.workloads);
 }
 
 /**

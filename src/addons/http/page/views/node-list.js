@@ -1,5 +1,6 @@
+import { formatRate } from "../model/application-rows.js";
 import { ApiError, getJson } from "../network/api.js";
-import { formatBytes, formatDuration, formatLatency, roundForDisplay } from "../text/format.js";
+import { formatBytes, formatDuration, formatLatency, pluralize, roundForDisplay } from "../text/format.js";
 import { escapeInvisible, truncate } from "../text/safe-text.js";
 import { createElement, element, reconcile, setText } from "./dom.js";
 import { OpenRows, partsOfRow, refreshWhileOpen } from "./open-rows.js";
@@ -20,8 +21,11 @@ const HIGH_SHARE = 0.8;
 
 const openNodes = new OpenRows();
 
-/** @param {readonly DiagramNode[]} nodes */
-export function drawNodeList(nodes) {
+/**
+ * @param {readonly DiagramNode[]} nodes
+ * @param {ReadonlyMap<string, import("./application.js").Workload>} workloads
+ */
+export function drawNodeList(nodes, workloads) {
   reconcile(
     element("node-list"),
     nodes,
@@ -37,10 +41,14 @@ export function drawNodeList(nodes) {
       item.dataset["id"] = id;
       return item;
     },
-    (/** @type {HTMLElement} */ item, { state, title }) => {
+    (/** @type {HTMLElement} */ item, { id, state, title }) => {
       item.dataset["state"] = state;
       const [, , stateText] = partsOfRow(item).heading;
-      if (stateText !== undefined) setText(stateText, title);
+      const { perSecond, total = 0 } = workloads.get(id)?.refused ?? {};
+      item.classList.toggle("refusing", Boolean(perSecond) && (state === "up" || state === "self"));
+      const rate = perSecond ? `, now ${formatRate(perSecond)}` : "";
+      const refused = total === 0 ? "" : ` · ${pluralize(total, "message")} refused or discarded${rate}`;
+      if (stateText !== undefined) setText(stateText, title + refused);
     },
   );
 }

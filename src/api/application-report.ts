@@ -61,7 +61,7 @@ export interface ApplicationReport {
   readonly serviceCount?: number;
   /** This node's own calls that got no answer. Each row is named by its target and code. */
   readonly unanswered?: readonly ReportRow[];
-  /** The rows `calls` and `messages`: what this node has sent to names, strict names, groups and pids. */
+  /** The rows `calls` and `messages`: what this node has sent to names, strict names, groups, topics and pids. */
   readonly processes?: readonly ReportRow[];
   /** Messages and calls that this node has refused or discarded. 0.6.0 does not report them. */
   readonly refused?: number;

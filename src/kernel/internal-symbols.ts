@@ -163,6 +163,8 @@ export interface MessageFilter {
   ): boolean;
   /** Called if the mailbox has no room for the message that the filter has just accepted. */
   onDropped?(): void;
+  /** The queue into which the handler moves its messages. `inspect()` counts it as part of the mailbox. */
+  stream?: { readonly unreadCount: number; readonly bytes: number };
 }
 
 /** Adds a filter to the options of `spawn`. */

@@ -44,6 +44,11 @@ export class MachineDriver<Input, Effect> {
     this.#timer = new DeadlineTimer(clock, () => this.feed({ kind: "tick" }));
   }
 
+  /** Sets the listener for a timer that is late because the event loop stalled. */
+  onStall(listener: (latenessMs: number) => void): void {
+    this.#timer.onStall = listener;
+  }
+
   /** The maximum lateness of the timer so far. */
   get worstLatenessMs(): number {
     return this.#timer.worstLatenessMs;

@@ -57,7 +57,7 @@ export class ChannelServer {
   constructor(settings: Settings) {
     const { limits, name, node, path, routing } = settings;
     this.#settings = settings;
-    this.#pubsub = createPubSub(node, { name, routing });
+    this.#pubsub = createPubSub(node, asInternal({ name, routing }));
     this.#process = node.spawn(undefined, {
       ...asInternal({}),
       onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),

@@ -1,6 +1,6 @@
 import { LimitExceededError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { asInternal, withFilter } from "../../kernel/internal-symbols.ts";
+import { asInternal, type MessageFilter, withFilter } from "../../kernel/internal-symbols.ts";
 import { MAX_MAILBOX } from "../../node/arguments.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { Delivery } from "../../runtime/processes/delivery.ts";
@@ -57,14 +57,13 @@ export function openMessageStream(
   toValue = (message: unknown, _topic: string): unknown => message,
 ): WatchIterator<unknown> {
   // A burst can overflow the listener's mailbox, and no later message may come to report that in `missed`.
-  const filter = Object.assign(() => true, { onDropped: () => stream.evict() });
+  const filter: MessageFilter = Object.assign(() => true, { onDropped: () => stream.evict() });
   // An internal listener goes on after a drain's `acceptMs`, which would leave gaps.
   const options = asInternal(withFilter({ mailbox: MAX_MAILBOX }, filter));
-  const { process, unsubscribe } = subscribe(
-    (message, context) =>
-      context.missed > 0 ? stream.evict() : stream.push({ topic: context.topic, message }),
-    options,
-  );
+  // `inspect()` shows this function's name.
+  const messages: Listener = (message, context) =>
+    context.missed > 0 ? stream.evict() : stream.push({ topic: context.topic, message });
+  const { process, unsubscribe } = subscribe(messages, options);
   const onBehind = (unread: number): LimitExceededError => {
     const what = `A reader of the topic ${quote(topic)} has fallen behind`;
     discard("limit", unread, { details: { topic } });
@@ -86,6 +85,7 @@ export function openMessageStream(
     signal,
     budget,
   );
+  filter.stream = stream;
   process.onEnd(() => stream.end());
   return stream;
 }

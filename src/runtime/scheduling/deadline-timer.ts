@@ -17,6 +17,7 @@ export class DeadlineTimer {
   #isDeferring = false;
   #closed = false;
   #worstLatenessMs = 0;
+  onStall: ((latenessMs: number) => void) | undefined;
 
   /** @param onDue called when the deadline is reached. It must set the next deadline */
   constructor(clock: Clock, onDue: () => void, idleUntil?: IdleUntil) {
@@ -42,7 +43,10 @@ export class DeadlineTimer {
   close(): void {
     this.#closed = true;
     this.#dueAtMs = undefined;
+    // A stall may end the node before the timer fires.
+    const latenessMs = monotonicNow(this.#clock) - (this.#armedForMs ?? Infinity);
     this.#disarm();
+    if (latenessMs > STALL_MS) this.onStall?.(latenessMs);
   }
 
   #arm(dueAtMs: number): void {
@@ -66,6 +70,7 @@ export class DeadlineTimer {
     this.#worstLatenessMs = Math.max(this.#worstLatenessMs, latenessMs);
     if (latenessMs <= STALL_MS) this.#fireIfDue();
     else {
+      this.onStall?.(latenessMs);
       // Skip two turns: the sockets are read once before the first, and the code that this wakes may need a second read.
       this.#isDeferring = true;
       this.#clock.endOfTurn(() =>

@@ -73,6 +73,14 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
     return node;
   }
 
+  test("inspect() marks a released node as unsupported", async () => {
+    const [old, node] = [await start("released", "none"), await start("current", "none")];
+    await eventually(() => node.nodes().length === 2 && old.nodes().length === 2);
+    const { nodes } = await node.inspect({ windowMs: 0 });
+    expect(nodes).toContainEqual({ id: old.id, status: "unsupported" });
+    expect(nodes).toContainEqual({ id: node.id, status: "ok" });
+  });
+
   test.each(["table", "bus"] as const)(
     "a prefix leaves a released node's topics intact with routing %s",
     async (routing) => {

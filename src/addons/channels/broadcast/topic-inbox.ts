@@ -38,7 +38,8 @@ export class TopicInbox {
       return true;
     };
     count.onDropped = () => (this.#arrived -= 1);
-    const handle = (message: unknown, { missed }: { readonly missed: number }): void => {
+    // `inspect()` shows this function's name.
+    const channels = (message: unknown, { missed }: { readonly missed: number }): void => {
       this.#taken += 1;
       this.#isHandling = true;
       try {
@@ -49,7 +50,7 @@ export class TopicInbox {
           this.#waiting.shift()?.[1]();
       }
     };
-    this.subscription = pubsub.subscribe(topic, handle, withFilter(asInternal(options), count));
+    this.subscription = pubsub.subscribe(topic, channels, withFilter(asInternal(options), count));
   }
 
   /** Returns the messages that are queued now, if there are any. */

@@ -21,6 +21,8 @@ export const NODE_SERIAL = 0;
 export interface Reporter {
   report(request: unknown): unknown;
   answer(request: unknown, reply: ReplyTo): void;
+  /** Fails the open requests, while their replies can still be sent. */
+  close?(): void;
 }
 
 const EXPECTED_ADDRESS = "a pid, a process, { name, scope? } or { strictName, scope? }";

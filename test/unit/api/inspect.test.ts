@@ -19,16 +19,17 @@ const idle = () => {};
 const Cart = defineObject("cart", { state: () => ({ card: "secret" }), calls: { hang, idle } });
 const Shop = defineService("shop", { calls: { hang, idle } });
 
-const inCluster = (
+async function inCluster(
   run: (a: ClusterNode, b: ClusterNode, sim: Simulation) => Promise<void>,
   options: SimulateOptions["options"] = {},
-) =>
-  simulate({
+) {
+  await simulate({
     seeds: 1,
     nodes: 2,
     options,
     workload: (sim) => run(...(sim.nodes as [ClusterNode, ClusterNode]), sim),
   });
+}
 
 const summary = <R extends Inspected>(rows: readonly R[], field: keyof R) =>
   rows.map((row) => `${row.kind} ${row.label} ${row[field]}`).sort();

@@ -1,7 +1,14 @@
-import { BusClosedError, LimitExceededError } from "../../kernel/errors/errors.ts";
-import type { NodeId } from "../../kernel/ids.ts";
+import {
+  BusClosedError,
+  InvalidArgumentError,
+  LimitExceededError,
+  RollcallError,
+} from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
+import { isPid, type NodeId } from "../../kernel/ids.ts";
 import type { Logger } from "../../kernel/logging/logger.ts";
 import { runCaught } from "../../kernel/user-code.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { UNSENDABLE_ERROR, unsentReplyError } from "../../runtime/calls/reply.ts";
 import type { MessageCounts } from "../../runtime/telemetry/counts.ts";
 import { USER } from "../../wire/frame.ts";
@@ -9,6 +16,10 @@ import { userMessages } from "../../wire/message-wire.ts";
 import { framingBytes } from "../../wire/outgoing-frame.ts";
 import type { NodeCore } from "../core.ts";
 import type { Refusal } from "../options.ts";
+
+const ADDRESSED_TO = " The message was for ";
+/** The paths of errors that are about the address itself. */
+const ADDRESS_PATH = /^(to|group|topic)\b/;
 
 /**
  * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
@@ -53,8 +64,24 @@ export class SendFailures {
     this.#logger = logger;
   }
 
-  /** @throws the error, unless it is a refusal and the user has set `onRefused` */
-  handle(error: unknown): void {
+  /**
+   * @param to the address as the caller gave it, `{ group, scope }` or `{ topic }`
+   * @throws the error, unless it is a refusal and the user has set `onRefused`
+   */
+  handle(error: unknown, to: unknown): void {
+    // A schema or a getter of the message can throw an error that is frozen, or that belongs to another send.
+    if (
+      error instanceof RollcallError &&
+      Object.isExtensible(error) &&
+      !error.message.includes(ADDRESSED_TO)
+    ) {
+      const isBadAddress = error instanceof InvalidArgumentError && ADDRESS_PATH.test(error.path);
+      const receiver = isBadAddress ? undefined : describeReceiver(to);
+      if (receiver !== undefined)
+        error.message += `${error.message.endsWith(".") ? "" : "."}${ADDRESSED_TO}${receiver}.`;
+      // The frames of the encoder or the outbox can fill the original stack, which then lacks the caller's line.
+      Error.captureStackTrace(error, this.handle);
+    }
     const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
     if (this.#onRefused === undefined || !isRefusal) throw error;
     this.#counts.refused += 1;
@@ -64,4 +91,27 @@ export class SendFailures {
       (failure) => this.#logger.warn({ error: failure }, "The function onRefused threw an error."),
     );
   }
+}
+
+/** Returns undefined for an invalid address, because a send can fail before it checks the address. */
+function describeReceiver(to: unknown): string | undefined {
+  const {
+    group,
+    key,
+    name,
+    object,
+    pid = to,
+    scope,
+    service,
+    strictName,
+    topic,
+  } = Object(to) as Readonly<Record<string, unknown>>;
+  if (isPid(pid)) return `the process ${pid}`;
+  const inScope = typeof scope === "string" && scope !== DEFAULT_SCOPE ? ` in scope ${quote(scope)}` : "";
+  if (typeof strictName === "string") return `the strict name ${quote(strictName)}${inScope}`;
+  if (typeof name === "string") return `the name ${quote(name)}${inScope}`;
+  if (typeof group === "string") return `the group ${quote(group)}${inScope}`;
+  if (typeof object === "string") return `the object ${quote(key)} of type ${quote(object)}`;
+  if (typeof service === "string") return `the service ${quote(service)}`;
+  return typeof topic === "string" ? `the topic ${quote(topic)}` : undefined;
 }

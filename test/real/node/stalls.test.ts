@@ -99,3 +99,31 @@ test.each(["runs on", "stops"])("a node that %s warns of a stall after an await"
   await eventually(() => warnings.length > 0);
   expect(warnings).toEqual([{ stallMs: expect.any(Number) }]);
 });
+
+test("a stall names a stream, and a method whose middleware has awaited", async () => {
+  const { block, node, stalls } = await start();
+  const Shop = defineService("shop", {
+    calls: { buy: () => block(3_000) },
+    streams: {
+      async *list() {
+        yield 1;
+        block(1_000);
+      },
+    },
+  });
+  node.serve(Shop, { around: (_context, _call, next) => Promise.resolve().then(next) });
+  await node.service(Shop).buy();
+  for await (const item of node.service(Shop).list()) expect(item).toBe(1);
+  expect((await stalls()).map(({ callback }) => callback)).toEqual(["shop.buy", "shop.list"]);
+});
+
+test("a named stall does not hide a longer one of other code", async () => {
+  const { block, node, warnings } = await start();
+  const process = node.spawn(async () => {
+    block(2_000);
+    block(await Promise.resolve(4_000));
+  });
+  await node.call(process, null);
+  await node.stop();
+  expect(warnings).toMatchObject([{ callback: "handler" }, { stallMs: expect.any(Number) }]);
+});

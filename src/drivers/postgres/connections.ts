@@ -4,6 +4,14 @@ import { extendWhileReceiving, withDeadline } from "../../features/objects/store
 import { realClock } from "../../kernel/time/real-clock.ts";
 import { isRecord, valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { isConflict, isNotPrepared } from "./errors.ts";
+import {
+  failedInTransaction,
+  LEFT_OPEN,
+  OpenTransactionError,
+  succeededInTransaction,
+  type TransactionClient,
+  trackTransactions,
+} from "./open-transaction.ts";
 import { PreparedStatements } from "./prepared.ts";
 
 /** The subset of a `Pool` of package `pg` that Rollcall uses. */
@@ -20,16 +28,17 @@ export interface PostgresPool {
 /** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
 interface FullPool extends PostgresPool {
   readonly idleCount: number;
+  readonly options?: { readonly max?: unknown };
   connect(): Promise<PooledClient>;
 }
 
-interface PooledClient {
+interface PooledClient extends TransactionClient {
   readonly host?: string;
   readonly port?: number;
   readonly processID?: unknown;
   readonly secretKey?: unknown;
   /** The underlying connection. Missing with `pg-native`. */
-  readonly connection?: { readonly stream?: Socket };
+  readonly connection?: TransactionClient["connection"] & { readonly stream?: Socket };
   query(statement: Statement): Promise<unknown>;
   on(event: "error", listener: () => void): unknown;
   off(event: "error", listener: () => void): unknown;
@@ -50,12 +59,16 @@ const AS_TEXT = { getTypeParser: () => String };
 const PING_MS = 1_000;
 const CANCEL_REQUEST_CODE = 80_877_102;
 
+/** How many connections with an open transaction one statement may discard. PostgreSQL allows 100 connections by default. */
+const MAX_DISCARDS = 100;
+
 const ignore = (): void => undefined;
 
 /** Sends statements so that none keeps a connection after its deadline. By default, `pg` waits for ever. */
 export class Connections {
   readonly #pool: PostgresPool;
   readonly #prepared = new PreparedStatements();
+  #hasWarned = false;
   #isPinging = false;
   #isWatchingConnects = false;
 
@@ -76,7 +89,7 @@ export class Connections {
       query_timeout: timeoutMs,
     });
     const result = isPlainPool(pool)
-      ? this.#queryOnClient(pool, statement, request)
+      ? this.#queryOutsideTransaction(pool, statement, request)
       : pool.query(limited(statement));
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
@@ -89,6 +102,36 @@ export class Connections {
         .finally(() => signal.removeEventListener("abort", onAbort))
         .then(resolve, reject);
     });
+  }
+
+  /** Every connection of the pool may be in a transaction. If a new one is too, further tries would not help. */
+  async #queryOutsideTransaction(
+    pool: FullPool,
+    statement: Statement,
+    request: StoreRequest,
+  ): Promise<unknown> {
+    for (let left = Math.min(Number(pool.options?.max) || MAX_DISCARDS, MAX_DISCARDS); ; left -= 1) {
+      try {
+        return await this.#queryOnClient(pool, statement, request);
+      } catch (error) {
+        if (!(error instanceof OpenTransactionError) || left <= 0) throw error;
+      }
+    }
+  }
+
+  /** Warns, and rolls the transaction back. Tests often run in one transaction on a pool of one, so such a pool keeps it. */
+  async #refuseTransaction(pool: FullPool, client: PooledClient): Promise<void> {
+    const isKept = Number(pool.options?.max) === 1;
+    const error = new OpenTransactionError();
+    const warning = isKept
+      ? `${LEFT_OPEN} The pool has max: 1, so Rollcall saves in that transaction. The saves are lost unless it commits.`
+      : `${error.message} Rollcall rolls such transactions back, and discards their connections.`;
+    if (!this.#hasWarned) process.emitWarning(warning, { code: "ROLLCALL_POSTGRES" });
+    this.#hasWarned = true;
+    if (isKept) return;
+    // Closing would also roll back, but the next try could still find its rows locked.
+    await client.query({ text: "ROLLBACK" }).catch(ignore);
+    throw error;
   }
 
   /** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
@@ -108,13 +151,20 @@ export class Connections {
     // The query rejects with the same error. Without a listener, it would end the program.
     client.on("error", ignore);
     extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
+    trackTransactions(client);
     let isBroken = false;
     try {
       const isNamed = name !== undefined && (await this.#prepared.use(client, name));
       signal.throwIfAborted();
       const asText = isNamed ? { name, text, values, types: AS_TEXT } : { text, values, types: AS_TEXT };
-      return await client.query(asText);
+      const result = await client.query(asText);
+      if (succeededInTransaction(client)) await this.#refuseTransaction(pool, client);
+      return result;
     } catch (error) {
+      if (!signal.aborted && (await failedInTransaction(client, error))) {
+        isBroken = true;
+        await this.#refuseTransaction(pool, client);
+      }
       if (isNotPrepared(error)) this.#prepared.isEnabled = false;
       // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
       else isBroken = !isConflict(error);

@@ -305,6 +305,59 @@ export function describePostgresFaults(
     );
   });
 
+  function spyOnWarnings() {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    return warn;
+  }
+
+  test.each([
+    ["an open", "BEGIN"],
+    ["a failed", "BEGIN; SELECT 1 / 0"],
+    ["a read-only", "BEGIN READ ONLY"],
+  ])("a save is kept although every connection was left in %s transaction", async (_, text) => {
+    const warn = spyOnWarnings();
+    const pool = newPool({ max: 3 });
+    const { a, store, table } = await filled(pool);
+    for (const client of await Promise.all([pool.connect(), pool.connect(), pool.connect()])) {
+      await client.query(text).catch(() => undefined);
+      client.release();
+    }
+    expect(await store.save(A, a, 2, recordOf("second"))).toBe("saved");
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("inside a transaction"), expect.anything()]]);
+    expect(await read(postgresObjects(await newClient(), { table }), A)).toBe("second");
+  });
+
+  test("a pool with max: 1 keeps its transaction, with a warning", async () => {
+    const warn = spyOnWarnings();
+    const pool = newPool({ max: 1 });
+    const { a, store } = await filled(pool);
+    await pool.query("BEGIN");
+    await store.save(A, a, 2, recordOf("second"));
+    expect(await read(store, A)).toBe("second");
+    await pool.query("ROLLBACK");
+    expect(await read(store, A)).toBe("first");
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("max: 1"), expect.anything()]]);
+  });
+
+  test("a transaction whose COMMIT is under way is left alone", async () => {
+    const warn = spyOnWarnings();
+    const pool = newPool({ max: 2 });
+    const { a, store } = await filled(pool);
+    const client = await pool.connect();
+    await client.query("BEGIN");
+    const committed = client.query("SELECT pg_sleep(0.05); COMMIT");
+    client.release();
+    await Promise.all([committed, store.save(A, a, 2, recordOf("second"))]);
+    expect(String(warn.mock.calls)).not.toContain("transaction");
+  });
+
+  test("the store fails if each new connection begins a transaction", async () => {
+    spyOnWarnings();
+    const pool = newPool({ max: 2 }).on("connect", (client) => void client.query("BEGIN"));
+    await expect(filled(pool)).rejects.toThrow("inside a transaction");
+  });
+
   test("a dropped PostgreSQL table is recreated, with a warning", async () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());

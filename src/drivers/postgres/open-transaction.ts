@@ -1,0 +1,43 @@
+import { valueAt } from "../../kernel/validation/unknown-fields.ts";
+
+type ReadyListener = (message: { readonly status?: string }) => void;
+
+export interface TransactionClient {
+  /** Missing with `pg-native`. */
+  readonly connection?: { on?(event: "readyForQuery", listener: ReadyListener): unknown };
+  readonly native?: { getTransactionStatus?(): string | null };
+  query(statement: { readonly text: string }): Promise<unknown>;
+}
+
+export const LEFT_OPEN = "The program returned a connection to the PostgreSQL pool inside a transaction.";
+
+/** A statement ran in a transaction of the program, and was rolled back with it. */
+export class OpenTransactionError extends Error {
+  constructor() {
+    super(`${LEFT_OPEN} End each transaction before release(), or call release(true).`);
+  }
+}
+
+const statuses = new WeakMap<TransactionClient, string | undefined>();
+
+/** Records the status that the server sends after each statement. Older versions of `pg` do not keep it. */
+export function trackTransactions(client: TransactionClient): void {
+  if (statuses.has(client)) return;
+  statuses.set(client, undefined);
+  client.connection?.on?.("readyForQuery", ({ status }) => statuses.set(client, status));
+}
+
+/** Call this after a statement. Before it, the program's COMMIT may still be on its way. */
+export function succeededInTransaction(client: TransactionClient): boolean {
+  return (statuses.get(client) ?? client.native?.getTransactionStatus?.()) === "T";
+}
+
+/** `pg` reports an error before the status arrives, so this sends a statement, which a failed transaction refuses. */
+export async function failedInTransaction(client: TransactionClient, error: unknown): Promise<boolean> {
+  const isFromServer = valueAt(error, ["severity"]) !== undefined;
+  if (!isFromServer) return false;
+  return client.query({ text: "SELECT 1" }).then(
+    () => false,
+    (refusal: unknown) => valueAt(refusal, ["code"]) === "25P02",
+  );
+}

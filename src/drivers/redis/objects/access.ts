@@ -28,6 +28,8 @@ export interface RedisAccess extends AsyncDisposable {
   /** Names the server in messages, without a password. */
   readonly label: string;
   readonly mayBeCluster: boolean;
+  /** The `keyPrefix` of the user's client. */
+  readonly keyPrefix?: string;
   /** Changes with each new connection, which may reach another server. Undefined for a `Cluster`. */
   readonly connection: unknown;
   warn(message: string): void;
@@ -54,6 +56,7 @@ const USER_CLIENT_LABEL = "(of the given client)";
 export class UserClient implements RedisAccess {
   readonly label = USER_CLIENT_LABEL;
   readonly mayBeCluster: boolean;
+  readonly keyPrefix: string;
   readonly warn = warnOnce(USER_CLIENT_LABEL);
   readonly #client: RedisClient;
   readonly #commands: Commands;
@@ -61,6 +64,7 @@ export class UserClient implements RedisAccess {
   constructor(client: RedisClient) {
     this.#client = client;
     this.mayBeCluster = valueAt(client, ["isCluster"]) !== false;
+    this.keyPrefix = String(valueAt(client, ["options", "keyPrefix"]) || "");
     const watchdog = new ConnectionWatchdog(client, true);
     this.#commands = {
       async command(request, name, ...args) {

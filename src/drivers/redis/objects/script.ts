@@ -174,3 +174,12 @@ export const INFO = script(`
 local info = redis.pcall('INFO')
 return type(info) == 'string' and info
 `);
+
+/**
+ * KEYS: an object's hash, to which the client may add its prefix. ARGV: the same. Replies `ignored` if it added none, and `hidden`
+ * if the key without the prefix has a state.
+ */
+export const FIND_UNPREFIXED = script(`
+if KEYS[1] == ARGV[1] then return 'ignored' end
+return type(redis.pcall('HGET', ARGV[1], 'state')) == 'string' and 'hidden' or ''
+`);

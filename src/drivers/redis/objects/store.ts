@@ -15,6 +15,7 @@ import type { Argument } from "../client/connection.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
 import { RedisFailure } from "./failure.ts";
+import { KeyPrefixCheck } from "./key-prefix.ts";
 import { listKeys } from "./list.ts";
 import type { RedisObjectsSettings } from "./options.ts";
 import { ReplicatedWrites } from "./replicated.ts";
@@ -29,12 +30,14 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   readonly [TAKES_ANY_KEY] = true;
   readonly #access: RedisAccess;
   readonly #checks: ServerChecks;
+  readonly #keyPrefix: KeyPrefixCheck;
   readonly #writes: ReplicatedWrites;
   readonly #namespace: string;
 
   constructor({ access, namespace, replicas }: RedisObjectsSettings) {
     this.#access = access;
     this.#checks = new ServerChecks(access);
+    this.#keyPrefix = new KeyPrefixCheck(access);
     this.#writes = new ReplicatedWrites(access, replicas);
     this.#namespace = namespace;
   }
@@ -46,8 +49,14 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   ): Promise<Claimed | "superseded"> {
     const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
-    const send: Send<unknown> = (commands, request) =>
-      runScript(commands, request, CLAIM, [`${prefix}state:${key}`], [`${token ?? ""}`]);
+    const send: Send<unknown> = async (commands, request) => {
+      const hash = `${prefix}state:${key}`;
+      const [reply] = await Promise.all([
+        runScript(commands, request, CLAIM, [hash], [`${token ?? ""}`]),
+        this.#keyPrefix.check(commands, request, hash),
+      ]);
+      return reply;
+    };
     return claimOf(await this.#write(prefix, storeRequest, 0, send));
   }
 

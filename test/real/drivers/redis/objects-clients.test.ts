@@ -201,3 +201,22 @@ test("during a Redis Cluster slot migration, object saves succeed unless they ch
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   }
 });
+
+test("keyPrefix causes a warning only if states lack the prefix", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  const options = { namespace: "key-prefix" };
+  const prefixed = redisObjects(newClient(server.port, { keyPrefix: "shop:" }), options);
+  await take(prefixed, ID);
+  expect(String(warn.mock.calls)).not.toContain("keyPrefix");
+
+  // Like ioredis 5.8, this client has the option but does not apply it.
+  const plain = newClient(server.port);
+  const oldClient = { options: { keyPrefix: "shop:" }, pipeline: () => plain.pipeline() };
+  const old = redisObjects(oldClient, options);
+  await old.save(ID, (await take(old, ID)).turn, 1, recordOf("first"));
+  expect(String(warn.mock.calls)).toContain('The states are under "rollcall:objects:"');
+
+  expect((await take(prefixed, ID)).record).toBeUndefined();
+  expect(String(warn.mock.calls)).toContain('There are also states under "rollcall:objects:"');
+});

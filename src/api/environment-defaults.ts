@@ -36,7 +36,7 @@ const LOG_LEVELS = new Map<string | undefined, keyof Logger | "silent">([
 /** Returns a property to spread into a node's options, or none if no variable asks for one. */
 export function readDefaults(
   environment: EnvVariables,
-  bus: Pick<LeaseVariables, "nats" | "natsCredentials">,
+  bus: Pick<LeaseVariables, "nats" | "natsCredentials" | "natsTls">,
 ): object {
   const level = LOG_LEVELS.get(readVariable(environment, "LOG_LEVEL")?.toLowerCase());
   const logger = stderrLogger(level ?? "warn");

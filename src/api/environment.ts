@@ -3,6 +3,7 @@ import { embeddedBus } from "../bus/embedded/bus.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
 import { parseAddress, splitServers } from "../clients/nats/address.ts";
+import type { TlsSettings } from "../clients/nats/tls.ts";
 import {
   commaList,
   parseVariables,
@@ -15,6 +16,7 @@ import { isText, MAX_NAME_BYTES } from "../kernel/validation/text.ts";
 import { MIN_SECRET_CHARS } from "../node/options.ts";
 import { defaultBus } from "./bus-from-environment.ts";
 import { readDefaults } from "./environment-defaults.ts";
+import { readTlsVariables } from "./tls-variables.ts";
 
 /** The options of `startNode` that environment variables set. */
 export interface EnvironmentOptions {
@@ -28,8 +30,8 @@ export interface EnvironmentOptions {
 
 /**
  * Returns the `cluster`, `bus` and `secret` that the command line would use, from `ROLLCALL_CLUSTER` (default `default`),
- * `NATS_URL`, `NATS_CREDS`, `ROLLCALL_BUS_PORT` and `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it into other
- * options.
+ * `NATS_URL`, `NATS_CREDS`, `NATS_CERT`, `NATS_KEY`, `NATS_CA`, `ROLLCALL_NATS_TLS_FIRST`, `ROLLCALL_BUS_PORT` and
+ * `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it into other options.
  *
  * A node without its own `logger` then follows `LOG_LEVEL`. One without its own `leases` follows `ROLLCALL_LEASES`, `REDIS_URLS`
  * and `ROLLCALL_LEASE_*`: it connects when it first uses a strict name, and warns at the start if it cannot use these variables.
@@ -55,6 +57,7 @@ export interface ClusterVariables {
   /** The NATS server addresses. If undefined, the embedded bus is used. */
   readonly nats: readonly string[] | undefined;
   readonly natsCredentials: string | undefined;
+  readonly natsTls?: TlsSettings | undefined;
   /** The port of the embedded bus. If undefined, its default port is used. */
   readonly busPort: number | undefined;
 }
@@ -87,11 +90,13 @@ const schema = z.object({
 /** @throws InvalidArgumentError */
 export function readClusterVariables(read: ReadValue): ClusterVariables {
   const parsed = parseVariables(schema, EXPECTED_VALUES, read);
+  const natsTls = readTlsVariables(read);
   return {
     cluster: parsed.ROLLCALL_CLUSTER,
     secrets: parsed.ROLLCALL_SECRET,
     nats: parsed.NATS_URL,
     natsCredentials: parsed.NATS_CREDS,
+    ...(natsTls && { natsTls }),
     busPort: parsed.ROLLCALL_BUS_PORT,
   };
 }
@@ -104,7 +109,7 @@ export function busOf(variables: ClusterVariables, fallback: () => Bus = embedde
   const { busPort, nats, natsCredentials } = variables;
   if (nats === undefined) return busPort === undefined ? fallback() : embeddedBus({ port: busPort });
   try {
-    return natsBus({ servers: nats, credentialsFile: natsCredentials });
+    return natsBus({ servers: nats, credentialsFile: natsCredentials, tls: variables.natsTls });
   } catch (error) {
     if (!(error instanceof InvalidArgumentError) || !error.path.endsWith("credentialsFile")) throw error;
     throw invalidSetting("NATS_CREDS", natsCredentials, error.expected);

@@ -1,4 +1,5 @@
 import { z } from "zod";
+import type { TlsSettings } from "../clients/nats/tls.ts";
 import {
   commaList,
   parseVariables,
@@ -15,6 +16,7 @@ export type LeaseKind = "redis" | "jetstream";
 export interface LeaseVariables {
   readonly nats: readonly string[] | undefined;
   readonly natsCredentials: string | undefined;
+  readonly natsTls?: TlsSettings | undefined;
   readonly redis: readonly string[] | undefined;
   /** The kind of lease store, if `ROLLCALL_LEASES` or `REDIS_URLS` selects one. */
   readonly leases: LeaseKind | undefined;
@@ -66,7 +68,7 @@ const VARIABLE_BY_OPTION = [
 /** @throws InvalidArgumentError for the first invalid variable */
 export function readLeaseVariables(
   read: ReadValue,
-  { nats, natsCredentials }: Pick<LeaseVariables, "nats" | "natsCredentials">,
+  { nats, natsCredentials, natsTls }: Pick<LeaseVariables, "nats" | "natsCredentials" | "natsTls">,
 ): LeaseVariables {
   const parsed = parseVariables(schema, LEASE_VARIABLES, read);
   const kind = parsed.ROLLCALL_LEASES;
@@ -78,6 +80,7 @@ export function readLeaseVariables(
   return {
     nats,
     natsCredentials,
+    ...(natsTls && { natsTls }),
     redis: parsed.REDIS_URLS,
     leases: kind ?? (parsed.REDIS_URLS === undefined ? undefined : "redis"),
     leaseTtlMs: parsed.ROLLCALL_LEASE_TTL_MS,
@@ -95,6 +98,7 @@ export function leasesOf(variables: LeaseVariables, driver: LeaseDriver): LeaseS
     return driver.jetstreamLeases({
       servers: variables.nats,
       credentialsFile: variables.natsCredentials,
+      tls: variables.natsTls,
       ttlMs,
       bucket: namespace,
       replicas: variables.leaseReplicas,

@@ -12,6 +12,7 @@ import { NOT_NATS, ServerReader, type ServerSink } from "../../clients/nats/serv
 import {
   explainTls,
   isHandshakeFirst,
+  isTlsRequired,
   negotiateTls,
   type TlsSetting,
   tlsOptionsFor,
@@ -246,7 +247,7 @@ export class Link implements ServerSink {
       echo: false,
       headers,
       no_responders: headers,
-      tls_required: Boolean(this.#options.tls),
+      tls_required: isTlsRequired(this.#options.tls),
       ...this.#credentials(),
     };
     this.command(`CONNECT ${JSON.stringify(options)}\r\n`);

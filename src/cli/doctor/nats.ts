@@ -2,9 +2,9 @@ import type { NatsConnection } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import { hideSplitLogins, parseAddress } from "../../clients/nats/address.ts";
 import { HostResolver } from "../../clients/nats/host-resolver.ts";
-import { checkNatsOptions } from "../../clients/nats/options.ts";
-import { negotiateTls } from "../../clients/nats/tls.ts";
-import { connectTo, probeServer } from "../../drivers/jetstream/connect.ts";
+import { checkNatsOptions, type NatsSettings } from "../../clients/nats/options.ts";
+import { isHandshakeFirst, negotiateTls, TlsError } from "../../clients/nats/tls.ts";
+import { connectTo, type GreetedServer, probeServer } from "../../drivers/jetstream/connect.ts";
 import { ONE_SITE_ADVICE } from "../../drivers/jetstream/errors.ts";
 import {
   checkVersion,
@@ -39,7 +39,9 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
   const greetings = await Promise.all(
     addresses.map(async (address) => ({
       address,
-      info: await probe(address).then(({ info }) => info, messageOf),
+      info: await readInfo(address, environment).catch((error: unknown) =>
+        error instanceof TlsError ? `${error.message}. ${error.remedy}` : messageOf(error),
+      ),
     })),
   );
   const isAnyReachable = greetings.some(({ info }) => typeof info !== "string");
@@ -168,11 +170,11 @@ export async function checkJetstream(
 }
 
 /** Connects to the first server that accepts its login. */
-async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnection> {
-  const settings = checkNatsOptions({ servers: nats, credentialsFile: natsCredentials });
+async function dial(environment: Environment): Promise<NatsConnection> {
+  const settings = settingsOf(environment);
   const greetings = settings.servers.map((address) => ({
     address,
-    greeting: probe(address).catch(messageOf),
+    greeting: probe(address, environment).catch(messageOf),
   }));
   const failures: string[] = [];
   for (const { address, greeting } of greetings) {
@@ -191,8 +193,27 @@ async function dial({ nats, natsCredentials }: Environment): Promise<NatsConnect
 /** How long a server may take to answer. */
 const REPLY_TIMEOUT_MS = 3_000;
 
-function probe(address: ServerAddress): ReturnType<typeof probeServer> {
+function settingsOf({ nats, natsCredentials, natsTls }: Environment): NatsSettings {
+  return checkNatsOptions({ servers: nats, credentialsFile: natsCredentials, tls: natsTls });
+}
+
+/** Reads a server's greeting. If the TLS handshake comes first, that takes a full connection. */
+async function readInfo(
+  address: ServerAddress,
+  environment: Environment,
+): Promise<Readonly<Record<string, unknown>>> {
+  const server = await probe(address, environment);
+  if (server.info !== undefined) return server.info;
+  const connection = await connectTo(server, settingsOf(environment), { name: "rollcall doctor" }, realClock);
+  const info = { ...connection.info };
+  await waitAtMost(realClock, REPLY_TIMEOUT_MS, connection.close());
+  return info;
+}
+
+async function probe(address: ServerAddress, { natsTls }: Environment): Promise<GreetedServer> {
   const resolver = new HostResolver(realClock, REPLY_TIMEOUT_MS);
+  if (isHandshakeFirst(natsTls))
+    return { address, info: undefined, hosts: await resolver.find(address.host) };
   return probeServer(address, resolver, { timeoutMs: REPLY_TIMEOUT_MS, clock: realClock });
 }
 

@@ -173,6 +173,7 @@ export function authenticatorFor(settings: NatsSettings, server: string): Authen
 
 function chooseTls({ tls }: NatsBusOptions, servers: readonly ServerAddress[], owner: string): TlsSetting {
   const encrypted = servers.find((address) => address.tls);
+  if (encrypted !== undefined && tls && "isOptional" in tls) return { ...tls, isOptional: false };
   if (tls !== null && tls !== false) return tls ?? (encrypted === undefined ? undefined : {});
   if (encrypted === undefined) return false;
   const message = `${owner}.tls is ${tls}, but the URL of ${encrypted.label} starts with tls://. Remove the option, or use nats://.`;

@@ -7,9 +7,17 @@ import { messageOf } from "../../kernel/errors/errors.ts";
 import { decodeSettingsFile } from "../../kernel/text/decode-text.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { messageWithoutValue } from "../options.ts";
+import { type CertificateVariables, loadCertificates } from "./certificate-variables.ts";
 
-/** An options object requires TLS, `false` declines it, and undefined uses it if the server offers it. */
-export type TlsSetting = TlsOptions | false | undefined;
+/** The option `tls`, with the fields that only environment variables set. */
+export interface TlsSettings extends TlsOptions {
+  readonly variables?: CertificateVariables;
+  /** True if a server without TLS is accepted too. */
+  readonly isOptional?: boolean;
+}
+
+/** An options object requires TLS unless it is optional, `false` declines it, and undefined uses it if the server offers it. */
+export type TlsSetting = TlsSettings | false | undefined;
 
 /** The server is reachable, but TLS with it does not work. The message is a clause; `remedy` is a sentence. */
 export class TlsError extends Error {
@@ -22,6 +30,10 @@ export class TlsError extends Error {
   ) {
     super(message, options);
   }
+}
+
+export function isTlsRequired(tls: TlsSetting): boolean {
+  return tls !== undefined && tls !== false && tls.isOptional !== true;
 }
 
 /** Whether the handshake comes before the server's INFO line. */
@@ -41,7 +53,7 @@ export function negotiateTls(tls: TlsSetting, info: unknown): boolean {
     throw new TlsError("the server requires TLS, but the option tls declines it", "Remove the option tls.");
   }
   const isOffered = tls_required === true || tls_available === true;
-  if (isOffered || tls === undefined) return isOffered;
+  if (isOffered || !isTlsRequired(tls)) return isOffered;
   throw new TlsError(
     "the server does not offer TLS, but the options ask for it",
     "Enable TLS on the server, or use nats:// without the option tls.",
@@ -58,7 +70,14 @@ export async function tlsOptionsFor(
   tls: TlsSetting,
   names: readonly [string, ...string[]],
 ): Promise<ConnectionOptions> {
-  const { caFile, certFile, keyFile, ...given }: TlsOptions & ConnectionOptions = tls || {};
+  const {
+    caFile,
+    certFile,
+    keyFile,
+    variables,
+    isOptional: _,
+    ...given
+  }: TlsSettings & ConnectionOptions = tls || {};
   const check = given.checkServerIdentity ?? checkServerIdentity;
   const alternatives = given.servername === undefined ? names : [];
   return {
@@ -66,6 +85,7 @@ export async function tlsOptionsFor(
     // SNI takes no IP address. With the empty string, Node.js checks the certificate against `host`.
     servername: names.find((name) => isIP(name) === 0) ?? "",
     ...given,
+    ...(variables === undefined ? {} : await loadCertificates(variables)),
     ...(caFile === undefined ? {} : { ca: await readPem("caFile", caFile) }),
     ...(certFile === undefined ? {} : { cert: await readPem("certFile", certFile) }),
     ...(keyFile === undefined ? {} : { key: await readPem("keyFile", keyFile) }),
@@ -99,7 +119,8 @@ const FAILURES = [
   {
     code: /^ERR_SSL_.*ALERT_.*(?:CERTIFICATE|UNKNOWN_CA)/,
     what: "the server requires a valid client certificate",
-    remedy: "Check tls.certFile and tls.keyFile.",
+    remedy:
+      "Check tls.certFile and tls.keyFile. The command and optionsFromEnvironment() read NATS_CERT and NATS_KEY.",
   },
   {
     code: /^ERR_OSSL_|^ERR_SSL_.*(?:PEM|KEY)/,
@@ -119,7 +140,8 @@ const FAILURES = [
   {
     code: /CERT|^UNABLE_TO_VERIFY|^INVALID_(?:CA|PURPOSE)$/,
     what: "the server's certificate is not trusted",
-    remedy: "Pass its certificate authority as tls.caFile, or set NODE_EXTRA_CA_CERTS.",
+    remedy:
+      "Pass its certificate authority as tls.caFile, or set NODE_EXTRA_CA_CERTS. The command and optionsFromEnvironment() also read NATS_CA.",
   },
 ] as const;
 

@@ -107,6 +107,17 @@ test.each([
   expect(await program.ended(), program.output).toBe(file === "nest.ts" ? "SIGTERM" : 0);
 });
 
+test("Fastify drains before a plugin closes its database", async () => {
+  await using reader = await openGuide();
+  const plugin =
+    'app.register(async (scope) => void scope.addHook("onClose", async () => console.log("pool closed")));';
+  await edit(reader, "fastify.ts", "app.decorate", `${plugin}\napp.decorate`);
+  const { program } = await start(reader, "fastify.ts");
+  program.signal("SIGTERM");
+  await program.says("pool closed");
+  expect(program.output).toMatch(/drained.*pool closed/s);
+});
+
 const SUBSCRIPTION = 'subscription { said(room: "lobby") }';
 
 /** Connects a GraphQL client, and sends one operation. */
@@ -174,6 +185,20 @@ test("a GraphQL subscriber gets another node's broadcast, and that node drains",
   expect(JSON.parse(`${(await received)[0]}`).payload).toEqual({ data: { said: "hello" } });
   other.program.signal("SIGTERM");
   expect(await other.program.ended(), other.program.output).toBe(0);
+});
+
+test("the GraphQL server exits despite silent clients, and tells others to reconnect", async () => {
+  await using reader = await openGuide();
+  const { program, port } = await start(reader, "graphql.ts");
+  const withoutRequest = connect(port, "127.0.0.1").on("error", () => {});
+  const silent = await operate(port, SUBSCRIPTION);
+  silent.pause();
+  const closed = once(await operate(port, SUBSCRIPTION), "close");
+  program.signal("SIGTERM");
+  expect(await program.ended(), program.output).toBe(0);
+  expect((await closed)[0]).toBe(1001);
+  silent.terminate();
+  withoutRequest.destroy();
 });
 
 test("1,000 GraphQL clients of a quiet topic leave no subscription or process", async () => {

@@ -119,10 +119,20 @@ export const registerStrict = z.strictObject({
 
 export const join = z.strictObject({ meta: anyJson.optional() });
 
+/** Zod describes each invalid item of an array, and a body has room for enough of them to fill the heap. So it gets only the first. */
+function onlyFirstInvalid(key: unknown): unknown {
+  if (!Array.isArray(key)) return key;
+  const index = key.findIndex((part) => typeof part !== "string");
+  return index < 0 ? key : [key[index]];
+}
+
 export const keySchema = z
-  .union([z.string(), z.array(z.string()).readonly()], {
-    error: "Invalid input: expected a string or an array of strings",
-  })
+  .preprocess(
+    onlyFirstInvalid,
+    z.union([z.string(), z.array(z.string()).readonly()], {
+      error: "Invalid input: expected a string or an array of strings",
+    }),
+  )
   .openapi({
     description: "The key of an object: a string, or an array of strings",
     example: "home",

@@ -71,6 +71,12 @@ const NOT_RENEWED = errorReply(undefined, "none");
 const TOO_FAST = "This client sends more than the server's limits allow. Try again later.";
 const RATE_LIMITED = JSON.stringify({ outcome: "none", code: "RATE_LIMITED", message: TOO_FAST });
 const JOIN_RATE_LIMITED = JSON.stringify({ reason: "rate limited", message: TOO_FAST });
+const NO_ROOM_FOR_PARAMS = JSON.stringify({
+  reason: "rate limited",
+  message: "The server has no room for the parameters of this join. Try again later.",
+});
+const PARAMS_WARNING =
+  "A join was refused, because the parameters of joins fill their share of the heap. Send smaller parameters, or raise --max-old-space-size.";
 const DRAINING = JSON.stringify({
   outcome: "none",
   code: "DISCONNECTED",
@@ -146,7 +152,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     this.#frames = new FrameQueue(services, this, transport, this.#budget);
     this.#setUser(user, handshake.request);
     exposeGauges(services, (gauges) =>
-      gauges.releases({ joins: this.channels.size, unanswered: this.#unanswered }),
+      gauges.releases({
+        joins: this.channels.size,
+        paramsBytes: this.#session.paramsBytes,
+        unanswered: this.#unanswered,
+      }),
     );
   }
 
@@ -185,7 +195,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     return this.#budget.takeDiscarded(bytes);
   }
 
-  process({ atMs, bytes, frame, header, isJoin, values }: Arrival): boolean {
+  process({ atMs, bytes, frame, header, isJoin, paramsBytes, values }: Arrival): boolean {
     if (this.#closeIfExpired()) return true;
     const { limits } = this.#services;
     if (typeof frame !== "string") {
@@ -193,15 +203,15 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.#refuse(header, "event", BINARY_REPLY.json);
       return false;
     }
-    const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
     if (isJoin && bytes > limits.joinBytes) {
       this.#refuse(header, "join", JOIN_TOO_LARGE);
       return false;
     }
+    const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
     // Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept.
     const weight = 1 + Math.floor(bytes / 1_024);
     const queuedMs = Math.floor(monotonicMs() - atMs);
-    return this.#onMessage({ joinRef, ref, topic, event, payload, weight, values, queuedMs });
+    return this.#onMessage({ joinRef, ref, topic, event, payload, weight, values, paramsBytes, queuedMs });
   }
 
   refuse(header: Header, frame?: Incoming): void {
@@ -210,6 +220,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     // A client does not repeat a leave, so its channel would stay.
     if (header.event === "phx_leave") this.#onMessage({ ...header, payload: null });
     else this.#refuse(header, "rate", header.event === "phx_join" ? JOIN_RATE_LIMITED : RATE_LIMITED);
+  }
+
+  refuseParams(header: Header): void {
+    this.#services.logger.warn({}, PARAMS_WARNING);
+    this.#refuse(header, "join", NO_ROOM_FOR_PARAMS);
   }
 
   send(frame: Frame, isReply = false): void {
@@ -242,7 +257,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.channels.delete(input.topic);
       this.#countChannel(input.topic, -1);
     }
-    for (const effect of this.#session.step(input)) this.#carryOut(effect);
+    for (const effect of this.#step(input)) this.#carryOut(effect);
     if (this.#phase === "closed" && this.channels.size === 0) this.#owner.onEnded(this);
   }
 
@@ -417,11 +432,18 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.#greet(message, payload["hello"]);
     else if (isControl && event === "renew") void this.#renew(message, payload["token"]);
     else {
-      const effects = this.#session.step({ kind: "received", message });
+      const effects = this.#step({ kind: "received", message });
       for (const effect of effects) this.#carryOut(effect);
       return effects.some(({ kind }) => kind !== "send" && kind !== "count");
     }
     return false;
+  }
+
+  #step(input: SessionInput): readonly SessionEffect[] {
+    const { paramsBytes } = this.#session;
+    const effects = this.#session.step(input);
+    this.#services.joinBudget.usedBytes += this.#session.paramsBytes - paramsBytes;
+    return effects;
   }
 
   #carryOut(effect: SessionEffect): void {

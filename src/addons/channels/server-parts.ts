@@ -6,6 +6,7 @@ import type { Topics } from "./broadcast/topics.ts";
 import type { Members } from "./broadcast/user-channels.ts";
 import type { Definition } from "./definitions.ts";
 import type { History } from "./history/history.ts";
+import type { JoinBudget } from "./limits/join-budget.ts";
 import type { ChannelLimits } from "./limits/limits.ts";
 import type { LiveObjects } from "./live/live-objects.ts";
 import type { PresenceFeeds } from "./presence/presence-feeds.ts";
@@ -17,6 +18,7 @@ import type { Counts } from "./stats.ts";
 export interface Services {
   readonly node: ClusterNode;
   readonly limits: ChannelLimits;
+  readonly joinBudget: JoinBudget;
   readonly logger: Logger;
   readonly counts: Counts;
   readonly traffic: RoomTraffic;

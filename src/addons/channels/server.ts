@@ -15,6 +15,7 @@ import { Clients } from "./client-admission.ts";
 import { monotonicMs, randomText, systemClock } from "./clock-and-random.ts";
 import type { Definition } from "./definitions.ts";
 import { History } from "./history/history.ts";
+import { joinBudgetOf } from "./limits/join-budget.ts";
 import { UserObjects } from "./limits/user-objects.ts";
 import { LiveObjects } from "./live/live-objects.ts";
 import type { Settings } from "./options.ts";
@@ -172,6 +173,7 @@ export class ChannelServer {
       logger,
       counts,
       traffic,
+      joinBudget: joinBudgetOf(node),
       topicSizes: new Map(),
       routes,
       rules: { channels: limits.channels, isRoutable: (topic) => routes.find(topic) !== undefined },

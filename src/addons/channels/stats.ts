@@ -27,7 +27,7 @@ export type RefusalCause =
   | "topic"
   /** A join over `limits.channels`. */
   | "channels"
-  /** A join that `join` refused, or a live channel whose read refused. */
+  /** A join that `join` refused or whose parameters did not fit, or a live channel whose read refused. */
   | "join"
   /** An unknown event, an invalid input or a binary frame. */
   | "event"

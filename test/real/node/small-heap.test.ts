@@ -59,3 +59,51 @@ test("full mailboxes do not exhaust a heap that the application has already part
   expect(kept).toBe(40);
   expect(heap).toBeLessThan(0.85);
 });
+
+test("a long list of numbers as an object's key gets HTTP 400", async () => {
+  const { status } = await run(`
+    const { startService } = await import("rollcall/http");
+    const service = await startService(node, { port: 0, logger });
+    const body = JSON.stringify({ to: { object: "list", key: Array(500_000).fill(1) }, message: { call: "todos" } });
+    const { status } = await fetch(service.url + "/v1/call", { method: "POST", headers: { "content-type": "application/json" }, body });
+    report({ status });
+    await service.close();`);
+  expect(status).toBe(400);
+});
+
+test.each([
+  ["strings", 20, '"€".padEnd(8_000)'],
+  ["nested values", 10, "Array(2_600).fill({})"],
+])(
+  "guests who join with large %s leave room for other clients",
+  { tags: "slow" },
+  async (_kind, guests, filter) => {
+    const { heap, ...seen } = await run(`
+    const { once } = await import("node:events");
+    const { WebSocket } = await import("ws");
+    const { z } = await import("zod");
+    const { createChannels } = await import("rollcall/channels");
+    const server = (await import("node:http")).createServer().listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const app = createChannels(node, { logger, connect: () => ({ id: "guest" }) })
+      .channel("room:*", { join: () => true, emits: { news: z.object({}) } })
+      .attach(server);
+    const visit = (topics, params) => new Promise((resolve) => {
+      const socket = new WebSocket("ws://127.0.0.1:" + server.address().port + "/socket/websocket?vsn=2.0.0");
+      const statuses = [];
+      socket.on("message", (text) => statuses.push(JSON.parse(text)[4].status) === topics && resolve({ socket, statuses }));
+      socket.on("open", () => {
+        for (let ref = 0; ref < topics; ref += 1) socket.send(JSON.stringify([ref, ref, "room:" + ref, "phx_join", params]));
+      });
+    });
+    const early = await visit(1, {});
+    const guests = await Promise.all(Array.from({ length: ${guests} }, () => visit(100, { filter: ${filter} })));
+    const late = await visit(100, { token: "x".repeat(1_000) });
+    const [[news]] = await Promise.all([once(early.socket, "message"), app.to("room:0").broadcast("news", {})]);
+    const isRefused = ({ statuses }) => statuses.includes("error");
+    report({ refusesGuests: guests.some(isRefused), refusesSmall: isRefused(late), event: JSON.parse(news)[3] });
+    server.close();`);
+    expect(seen).toMatchObject({ refusesGuests: true, refusesSmall: false, event: "news" });
+    expect(heap).toBeLessThan(0.7);
+  },
+);

@@ -45,6 +45,7 @@ export class Channel implements ChannelView {
   user: User;
   readonly #recent: unknown;
   readonly #joinRef: Ref;
+  readonly #paramsBytes: number;
   /** `ending`: no new events are accepted, and the unanswered ones have `closeMs` to finish. */
   #phase: "joining" | "joined" | "ending" | "ended" = "joining";
   /** The scope of the last run of `join`. Events wait until it has agreed. */
@@ -58,6 +59,8 @@ export class Channel implements ChannelView {
   #hasCrashed = false;
   #refusal: { readonly message: string | undefined; readonly renewal: true | undefined } | undefined;
   // The remaining fields are created on demand, to keep idle clients small.
+  /** The result of an asynchronous `join`, which keeps the parameters in memory even if the client leaves. */
+  #verdict: PromiseLike<unknown> | undefined;
   #prefix: string | undefined;
   #events: EventQueue | undefined;
   #streams: HandlerStreams | undefined;
@@ -79,6 +82,7 @@ export class Channel implements ChannelView {
     this.#recent = _recent;
     this.heldVersion = _version;
     this.#joinRef = join.joinRef;
+    this.#paramsBytes = join.paramsBytes ?? 0;
   }
 
   get isJoined(): boolean {
@@ -298,6 +302,7 @@ export class Channel implements ChannelView {
       const verdict = isThenable(result)
         ? withinConnectMs("join", services.limits.connectMs, result)
         : result;
+      if (this.#paramsBytes > 0 && isThenable(verdict)) this.#verdict = verdict;
       andThen(verdict, decide)?.catch(fail);
     } catch (error) {
       fail(error);
@@ -463,6 +468,8 @@ export class Channel implements ChannelView {
     this.#phase = "ended";
     this.#cancelTimer?.();
     this.#events?.take();
+    if (this.#verdict !== undefined && !this.#join.hasAgreed)
+      this.services.joinBudget.holdDuring(this.#verdict, this.#paramsBytes);
     this.#release();
     if (this.#refusal !== undefined) this.#send("refused", JSON.stringify(this.#refusal));
     owner.report(

@@ -4,6 +4,7 @@ import { countValues, type Header, type Incoming } from "../protocol/frame-scan.
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "../protocol/wire.ts";
 import type { Services } from "../server-parts.ts";
 import type { ConnectionBudget } from "./budgets.ts";
+import { joinMemory } from "./join-budget.ts";
 
 /** Rollcall's client gives up after 10 s, and should have the refusal by then. Other clients choose their own timeout. */
 const CLIENT_WAIT_MS = 9_700;
@@ -32,6 +33,8 @@ export interface Arrival {
   readonly header: Header;
   readonly bytes: number;
   readonly isJoin: boolean;
+  /** How much a join counts against the node's `JoinBudget`. */
+  readonly paramsBytes: number;
   readonly atMs: number;
   /** Counted only when the frame is next, so that a refused one costs less. */
   values: number;
@@ -49,6 +52,8 @@ export interface FrameQueueOwner {
   process(arrival: Arrival): boolean;
   /** Answers a frame that is over the budget. */
   refuse(header: Header, frame: Incoming): void;
+  /** Answers a join whose parameters do not fit in the node's `JoinBudget`. */
+  refuseParams(header: Header): void;
   close(cause: "flooding" | "malformed"): void;
 }
 
@@ -64,7 +69,7 @@ export class FrameQueue {
   isPaused = false;
   /** True while frames are being started, and until the next turn after a slice. */
   isRunning = false;
-  readonly #services: Pick<Services, "counts" | "logger">;
+  readonly #services: Pick<Services, "counts" | "joinBudget" | "logger">;
   readonly #owner: FrameQueueOwner;
   readonly #reader: Reader;
   readonly #budget: ConnectionBudget;
@@ -88,7 +93,7 @@ export class FrameQueue {
   #cancelPause: Cancel | undefined;
 
   constructor(
-    services: Pick<Services, "counts" | "logger">,
+    services: Pick<Services, "counts" | "joinBudget" | "logger">,
     owner: FrameQueueOwner,
     reader: Reader,
     budget: ConnectionBudget,
@@ -109,7 +114,14 @@ export class FrameQueue {
       }
       const header = decodeHeader(frame);
       const isJoin = header.event === "phx_join";
-      this.#add({ frame, header, bytes, isJoin, atMs: monotonicMs(), values: UNCOUNTED });
+      const paramsBytes = isJoin ? this.#paramsBytesOf(frame, bytes) : 0;
+      // Checked on arrival, because the waiting joins of many connections could fill the heap too.
+      if (this.#services.joinBudget.hasRoom(paramsBytes))
+        this.#add({ frame, header, bytes, isJoin, paramsBytes, atMs: monotonicMs(), values: UNCOUNTED });
+      else {
+        this.#owner.refuseParams(header);
+        this.countExcess(1 + bytes / EXCESS_BYTES);
+      }
     } catch (error) {
       this.#fail(error);
     }
@@ -168,6 +180,13 @@ export class FrameQueue {
   get #maxWaitMs(): number {
     if (this.#owner.isCurrentClient && !this.#waitsForHandlers) return CLIENT_WAIT_MS;
     return Math.max(CLIENT_WAIT_MS, this.#budget.node.limits.handlerMs);
+  }
+
+  /** A binary or oversized join is refused at its turn, so only its frame takes memory. */
+  #paramsBytesOf(frame: Incoming, bytes: number): number {
+    return typeof frame === "string" && bytes <= this.#budget.node.limits.joinBytes
+      ? joinMemory(frame)
+      : bytes;
   }
 
   #startSlice(): void {
@@ -284,6 +303,7 @@ export class FrameQueue {
     if (arrival.header.event === "phx_leave") this.#leaveBytes += bytes;
     this.#queuedBytes += bytes;
     this.#budget.node.queuedBytes += bytes;
+    this.#services.joinBudget.usedBytes += sign * arrival.paramsBytes;
   }
 
   /** Lets an upload that is larger than the queue wait in the client, as long as it moves and can still be in time. */

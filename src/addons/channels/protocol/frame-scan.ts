@@ -18,6 +18,10 @@ const BRACE = 0x7b;
 const END_BRACE = 0x7d;
 /** The depth of the fields of a payload, and more items and nested values than a call has down to there. */
 const OUTLINE = { depth: 2, parts: 16 } as const;
+/** Bytes in V8. A client chooses the keys, so each may need a hidden class of its own, or a sparse array if it is a number. */
+const PARSED = { object: 128, array: 64, key: 96, item: 24 } as const;
+/** One such character makes V8 use two bytes for each character of a string. */
+const WIDE = /[\u0100-\uffff]|\\u/;
 
 /** Returns the index of the comma before the payload, or -1. */
 export function endOfHeader(text: string): number {
@@ -39,6 +43,21 @@ export function countValues(text: string): number {
     else if (code === COMMA || code === COLON || code === BRACKET || code === BRACE) values += 1;
   }
   return values;
+}
+
+/** Estimates the memory that a frame's payload takes once it is parsed, in bytes. */
+export function payloadMemory(text: string): number {
+  const payload = text.slice(endOfHeader(text) + 1);
+  let bytes = payload.length * (WIDE.test(payload) ? 2 : 1);
+  for (let index = 0; index < payload.length; index += 1) {
+    const code = payload.charCodeAt(index);
+    if (code === QUOTE) index = endOfString(payload, index);
+    else if (code === COMMA) bytes += PARSED.item;
+    else if (code === COLON) bytes += PARSED.key;
+    else if (code === BRACKET) bytes += PARSED.array;
+    else if (code === BRACE) bytes += PARSED.object;
+  }
+  return bytes;
 }
 
 /** Reads the text, because to list the values of a large parsed object takes longer than to parse it. */

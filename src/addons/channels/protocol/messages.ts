@@ -13,6 +13,8 @@ export interface ClientMessage {
   readonly weight?: number;
   /** The number of JSON values in its frame. */
   readonly values?: number;
+  /** How much a join counts against the node's `JoinBudget`. Default: 0. */
+  readonly paramsBytes?: number;
   /** How long it waited for the budget of its connection. */
   readonly queuedMs?: number;
 }

@@ -34,6 +34,7 @@ interface Join {
   readonly joinRef: Ref;
   /** The ref of the join message. */
   readonly ref: Ref;
+  readonly paramsBytes: number;
   phase: "joining" | "joined" | "ending";
   /** The ref of a leave that is answered when the channel has ended. */
   leaveRef: Ref | undefined;
@@ -51,6 +52,7 @@ export interface SessionRules {
 export class ChannelSession {
   readonly #rules: SessionRules;
   readonly #joins = new Map<string, Join>();
+  #paramsBytes = 0;
   #isClosed = false;
 
   constructor(rules: SessionRules) {
@@ -61,12 +63,20 @@ export class ChannelSession {
     return this.#joins.size;
   }
 
+  /** The memory of the parameters of all joins, including those that wait for an earlier channel to end. */
+  get paramsBytes(): number {
+    return this.#paramsBytes;
+  }
+
   step(input: SessionInput): readonly SessionEffect[] {
     if (input.kind === "received") return this.#isClosed ? [] : this.#received(input.message);
     if (input.kind === "closed") return this.#closed();
     const join = this.#joins.get(input.topic);
     if (join === undefined) return [];
-    if (input.kind === "ended" || input.kind === "refused") this.#joins.delete(join.topic);
+    if (input.kind === "ended" || input.kind === "refused") {
+      this.#joins.delete(join.topic);
+      this.#paramsBytes -= join.paramsBytes + (join.successor?.paramsBytes ?? 0);
+    }
     if (this.#isClosed) return [];
     switch (input.kind) {
       case "admitted":
@@ -105,19 +115,26 @@ export class ChannelSession {
       return [error(message, "too many channels joined"), { kind: "count", refusal: "channels" }];
     }
     const replaced = current.successor;
-    current.successor = message;
+    this.#setSuccessor(current, message);
     if (replaced !== undefined) return [closed(replaced)];
     if (current.phase === "ending") return [];
     current.phase = "ending";
     return [closed(current), { kind: "stop", topic: current.topic }];
   }
 
+  #setSuccessor(join: Join, successor: ClientMessage | undefined): void {
+    this.#paramsBytes += (successor?.paramsBytes ?? 0) - (join.successor?.paramsBytes ?? 0);
+    join.successor = successor;
+  }
+
   #start(message: ClientMessage): SessionEffect {
-    const { joinRef, ref, topic } = message;
+    const { joinRef, paramsBytes = 0, ref, topic } = message;
+    this.#paramsBytes += paramsBytes;
     this.#joins.set(topic, {
       topic,
       joinRef,
       ref,
+      paramsBytes,
       phase: "joining",
       leaveRef: undefined,
       successor: undefined,
@@ -130,7 +147,7 @@ export class ChannelSession {
     if (current === undefined) return [ok(message)];
     const { successor } = current;
     if (successor !== undefined && belongsTo(message, successor)) {
-      current.successor = undefined;
+      this.#setSuccessor(current, undefined);
       return [ok(message), closed(successor)];
     }
     if (!belongsTo(message, current)) return [];

@@ -1,0 +1,48 @@
+import type { ClusterNode } from "../../../index.ts";
+import { maxHeapBytes } from "../../../kernel/memory/heap.ts";
+import { oldGenerationLimit } from "../../../kernel/memory/process-memory.ts";
+import { payloadMemory } from "../protocol/frame-scan.ts";
+
+/** The parts of the heap up to which joins are admitted. Large joins stop earlier, so that ordinary pages can still join. */
+const HEAP_SHARE = { small: 1 / 3, large: 1 / 4 } as const;
+/** A few fields and a signed token fit in this. */
+const SMALL_BYTES = 2_048;
+/** A large join also counts its channel and topic. Otherwise so many joins of a few KiB would fit that those would fill the heap. */
+const CHANNEL_BYTES = 4_096;
+/** Enough for the parameters that Rollcall's client adds. Like the channel itself, it is bounded by `sockets` and `channels`. */
+const FREE_BYTES = 512;
+
+/** What a join's frame counts against the budget. */
+export function joinMemory(frame: string): number {
+  const bytes = Math.max(0, payloadMemory(frame) - FREE_BYTES);
+  return bytes <= SMALL_BYTES ? bytes : bytes + CHANNEL_BYTES;
+}
+
+/** Limits the memory of the parameters of all joins on one node, from a join's arrival until its channel ends. */
+export class JoinBudget {
+  usedBytes = 0;
+  readonly #heapBytes = oldGenerationLimit(maxHeapBytes());
+
+  hasRoom(bytes: number): boolean {
+    const share = bytes <= SMALL_BYTES ? HEAP_SHARE.small : HEAP_SHARE.large;
+    return bytes === 0 || this.usedBytes + bytes <= share * this.#heapBytes;
+  }
+
+  /** Counts the bytes until `work` has settled. */
+  holdDuring(work: PromiseLike<unknown>, bytes: number): void {
+    const release = (): void => {
+      this.usedBytes -= bytes;
+    };
+    this.usedBytes += bytes;
+    work.then(release, release);
+  }
+}
+
+const budgets = new WeakMap<ClusterNode, JoinBudget>();
+
+/** Returns the budget that all apps of a node share. */
+export function joinBudgetOf(node: ClusterNode): JoinBudget {
+  const budget = budgets.get(node) ?? new JoinBudget();
+  budgets.set(node, budget);
+  return budget;
+}

@@ -7,7 +7,7 @@ import { tracerOf } from "../../api/inside.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../web/problem.ts";
 import { requiredScope } from "./access.ts";
 import { readBody } from "./body.ts";
-import type { ServiceEnv, ServiceParts } from "./context.ts";
+import { replaceMethod, type ServiceEnv, type ServiceParts } from "./context.ts";
 import { VERSION } from "./files.ts";
 import { withOwnKeys } from "./own-keys.ts";
 import { headersOf } from "./problem-headers.ts";
@@ -232,6 +232,6 @@ function logUnexpected(c: Context<ServiceEnv>, { logger, node }: ServiceParts, e
 const withTrailingNewline: MiddlewareHandler<ServiceEnv> = async (c, next) => {
   const json = (value: unknown, status?: number, headers?: Readonly<Record<string, string>>) =>
     c.body(`${JSON.stringify(value)}\n`, status as 200, { "content-type": "application/json", ...headers });
-  Object.assign(c, { json });
+  replaceMethod(c, "json", json);
   await next();
 };

@@ -1,6 +1,6 @@
 import type { MiddlewareHandler } from "hono";
 import { isPrototypePolluted, withoutPollution } from "../../kernel/validation/strict-object.ts";
-import type { ServiceEnv } from "./context.ts";
+import { replaceMethod, type ServiceEnv } from "./context.ts";
 
 /** Nested request objects that the service validates. Message payloads are left unchanged. */
 const NESTED_KEYS = ["target", "to"];
@@ -19,7 +19,7 @@ export const withOwnKeys: MiddlewareHandler<ServiceEnv> = async (c, next) => {
     const answer = (body: string | null, status?: number, headers?: Readonly<Record<string, string>>) =>
       c.newResponse(body, { status: status as 200, headers: new Headers(headers) });
     const read = c.req.json.bind(c.req);
-    Object.assign(c, { body: answer });
+    replaceMethod(c, "body", answer);
     c.req.json = async <T>() => sanitizeRequest(await read()) as T;
   }
   await next();

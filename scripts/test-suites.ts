@@ -37,6 +37,7 @@ const QUICK = [
   "real/guarantees/strict-queue.",
   "real/guarantees/strict.",
   "real/lease/token.",
+  "real/package/minified.",
   "real/strict/strict-majority.",
   "real/docs/permissions.",
 ];

@@ -1,3 +1,4 @@
+import { keepClassNames } from "../kernel/errors/class-names.ts";
 import { messageOf, RollcallError } from "../kernel/errors/errors.ts";
 
 /** How many log lines the message of a failure includes. */
@@ -36,6 +37,7 @@ export class SimulationFailedError extends RollcallError {
     );
   }
 }
+keepClassNames({ SimulationFailedError });
 
 function formatLine({ atMs, who, what }: SimulationLine): string {
   return `${atMs.toFixed(1).padStart(10)} ms  ${who}: ${what}`;

@@ -1,3 +1,4 @@
+import { keepClassNames } from "../../kernel/errors/class-names.ts";
 import { BusClosedError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
@@ -23,6 +24,7 @@ const LEAVING_HINT = " This node is leaving and no longer waits for it. End the 
 
 /** Thrown when Rollcall times out `start`, as opposed to a `TimeoutError` that `start` itself throws. */
 export class StartTimeoutError extends TimeoutError {}
+keepClassNames({ StartTimeoutError });
 
 /** The candidate whose callbacks are awaited. */
 export interface CallbackOwner {

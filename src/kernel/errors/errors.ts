@@ -1,5 +1,6 @@
 import type { NodeId, Pid } from "../ids.ts";
 import { isRecord } from "../validation/unknown-fields.ts";
+import { keepClassNames } from "./class-names.ts";
 import { describeThrown, HIDDEN, isHarmless, showValue } from "./describe-value.ts";
 import { quote } from "./quote.ts";
 import { definedIn } from "./refusal.ts";
@@ -469,8 +470,10 @@ function describeCause(cause: unknown): string {
 /** Marks the errors of every loaded copy of this package. */
 const ERROR_BRAND = Symbol.for("rollcall.error");
 
-/** Error classes by code. Class names cannot be used, because minifiers change them. */
-export const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
+type ErrorClass = new (...args: never[]) => RollcallError;
+
+/** Error classes by code. The class of `NO_QUORUM` is named `NoQuorumError`, and so on. */
+export const CLASSES: ReadonlyMap<unknown, ErrorClass> = new Map<string, ErrorClass>([
   ["ALREADY_TRACKED", AlreadyTrackedError],
   ["BUS_CLOSED", BusClosedError],
   ["CALL_CIRCLE", CallCircleError],
@@ -497,6 +500,14 @@ export const CLASSES: ReadonlyMap<unknown, unknown> = new Map<string, unknown>([
   ["TIMEOUT", TimeoutError],
   ["UNAUTHORIZED", UnauthorizedError],
 ]);
+
+keepClassNames({ RollcallError });
+for (const [code, type] of CLASSES) {
+  const words = String(code)
+    .split("_")
+    .map((word) => word.charAt(0) + word.slice(1).toLowerCase());
+  keepClassNames({ [`${words.join("")}Error`]: type });
+}
 
 /** Makes `instanceof` work across copies of this package. A program may load several, such as an installed and a bundled copy. */
 function isInstance(this: unknown, value: unknown): boolean {

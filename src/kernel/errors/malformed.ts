@@ -1,3 +1,4 @@
+import { keepClassNames } from "./class-names.ts";
 import { RollcallError } from "./errors.ts";
 
 /**
@@ -12,3 +13,4 @@ export class MalformedError extends RollcallError {
     super(`malformed: ${found}`, options);
   }
 }
+keepClassNames({ MalformedError });

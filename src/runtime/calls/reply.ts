@@ -1,4 +1,5 @@
 import type { HashTable } from "../../kernel/collections/hash-table.ts";
+import { keepClassNames } from "../../kernel/errors/class-names.ts";
 import {
   CallCircleError,
   CallFailedError,
@@ -329,6 +330,7 @@ export function isAnswerBlocked(cause: unknown): boolean {
 
 /** The callee does not hold the strict name by which it was called, so its handler did not run. The caller repeats the lookup. */
 export class NotHolderError extends NoSuchProcessError {}
+keepClassNames({ NotHolderError });
 
 /** Converts a failure to the error that the caller's promise rejects with. */
 export function callError(callee: Pid, failure: Failure): RollcallError {

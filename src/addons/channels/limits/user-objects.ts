@@ -1,3 +1,4 @@
+import { keepClassNames } from "../../../kernel/errors/class-names.ts";
 import { LimitExceededError } from "../../../kernel/errors/errors.ts";
 import { checkShare, type FullLimit } from "../../../kernel/internal-symbols.ts";
 import { type Clock, monotonicNow } from "../../../kernel/time/clock.ts";
@@ -14,6 +15,7 @@ const TOO_LARGE = "The node is nearly full, and one user has caused much of that
 
 /** A join was refused for the size of its user's share. */
 export class ShareExceededError extends LimitExceededError {}
+keepClassNames({ ShareExceededError });
 
 interface Share {
   objects: number;

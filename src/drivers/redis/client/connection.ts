@@ -123,6 +123,14 @@ function checkVersion(): void {
     );
 }
 
+/** True if the server sent this error. The name is not enough, because ioredis 5 takes it from a class that minifiers rename. */
+export function isReplyError(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  // A user's client may come from another copy of ioredis. Every copy attaches the command, and a reply starts with a code.
+  if ("command" in error && /^[A-Z]+ /.test(error.message)) return true;
+  return error.name === "ReplyError" || error instanceof ioredis.ReplyError;
+}
+
 interface CommandResult {
   readonly answer?: unknown;
   readonly error?: string;
@@ -139,7 +147,7 @@ export function toResult(answer: Promise<unknown>): Promise<CommandResult> {
     (value): CommandResult => ({ answer: value }),
     (error: unknown): CommandResult => ({
       error: messageOf(error),
-      isAnswer: error instanceof Error && error.name === "ReplyError",
+      isAnswer: isReplyError(error),
     }),
   );
 }

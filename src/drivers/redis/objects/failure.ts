@@ -1,4 +1,5 @@
 import { messageOf } from "../../../kernel/errors/errors.ts";
+import { isReplyError } from "../client/connection.ts";
 
 /** Advice for the operator, by Redis error code. */
 const REMEDIES: ReadonlyMap<string, string> = new Map([
@@ -38,10 +39,12 @@ export class RedisFailure extends Error {
  * @param label the server's address, without a password
  */
 export function explain(error: unknown, label: string): RedisFailure {
-  // A `Cluster` that gives up reports the last answer only in its message.
-  const last = /^Too many Cluster redirections\. Last error: ReplyError: (.*)$/s.exec(messageOf(error))?.[1];
+  // A `Cluster` that gives up reports the last answer only in its message, after a class name that minifiers change.
+  const last = /^Too many Cluster redirections\. Last error: (?!Error:)[\w$]+: ([A-Z]+ .*)$/s.exec(
+    messageOf(error),
+  )?.[1];
   const message = last ?? messageOf(error);
-  const isAnswer = last !== undefined || (error instanceof Error && error.name === "ReplyError");
+  const isAnswer = last !== undefined || isReplyError(error);
   if (!isAnswer) return new RedisFailure(`The connection to Redis ${label} failed: ${message}`);
   // Strip the suffix "script: …, on @user_script:62.", which means nothing to users.
   const answer = message.replace(/ script: [0-9a-f]{40}, on @user_script:\d+\.?$/, "");

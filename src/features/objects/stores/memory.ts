@@ -1,6 +1,7 @@
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { HashTable } from "../../../kernel/collections/hash-table.ts";
 import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import { keepClassNames } from "../../../kernel/errors/class-names.ts";
 import type { Claimed, Key, KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
 import { checkType, decodeKey, encodeId } from "./id.ts";
 import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";
@@ -154,3 +155,6 @@ function addEntry(table: TypeTable, key: string): Entry {
 function copyOf(record: ObjectRecord | undefined): ObjectRecord | undefined {
   return record && { ...record, state: new Uint8Array(record.state) };
 }
+
+// A hot reload compares stores by the names of their classes.
+keepClassNames({ MemoryObjects });

@@ -56,15 +56,18 @@ export class S3Server implements AsyncDisposable {
     return new S3Server(server);
   }
 
-  /** Creates an S3 client for this server, with otherwise default settings. */
-  client({ maxAttempts = 3 } = {}): S3Client {
-    const client = new S3Client({
-      maxAttempts,
+  get clientSettings() {
+    return {
       endpoint: `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`,
       forcePathStyle: true,
       region: "us-east-1",
       credentials: { accessKeyId: "id", secretAccessKey: "secret" },
-    });
+    };
+  }
+
+  /** Creates an S3 client for this server, with otherwise default settings. */
+  client({ maxAttempts = 3 } = {}): S3Client {
+    const client = new S3Client({ maxAttempts, ...this.clientSettings });
     this.#clients.push(client);
     return client;
   }

@@ -5,14 +5,10 @@ import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { MAX_TIMER_MS, monotonicNow, untilAborted } from "../../kernel/time/clock.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { Process } from "../../runtime/types.ts";
+import { HANDLER_GRACE_MS, START_GRACE_MS } from "../../runtime/waiting/stop-times.ts";
 import type { JobSettings } from "./job-settings.ts";
 import type { HeldName } from "./singleton-name.ts";
 import type { SingletonRun } from "./singleton-run.ts";
-
-/** How long a message handler may keep running after the singleton has to stop, and `start` after `fail`. */
-export const HANDLER_GRACE_MS = 10_000;
-/** Without `limits.singletonMs`, how long `start` may keep running after its node began to leave. */
-const START_GRACE_MS = 30_000;
 
 const ABANDONED_WARNING =
   "The start of a singleton did not return after fail(), and is abandoned. End its waits when signal aborts.";

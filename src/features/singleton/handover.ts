@@ -8,6 +8,7 @@ import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { isLostCall } from "../../runtime/calls/lost-calls.ts";
+import { AWAIT_SUCCESSOR } from "../../runtime/waiting/stop-times.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
 
@@ -16,11 +17,6 @@ import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
  * in the same log. That wait is short, because a peer that hangs may delay the successor's claim as well, while calls wait.
  */
 const ANNOUNCE = { strict: { minMs: 2_000, roundTrips: 2 }, plain: { minMs: 500, roundTrips: 4 } } as const;
-/**
- * How long it then waits for a successor, which must learn that the name is free, claim it, and ask for the state. While one is
- * expected, the wait is repeated: until the drain's deadline, or outside a drain for `limits.drainMs`.
- */
-const AWAIT_SUCCESSOR = { minMs: 5_000, roundTrips: 8 } as const;
 /** Without another candidate, how often it checks that one is still expected: its key may have been removed. */
 const RECHECK_LIST_MS = 100;
 /** How long a new holder waits for the handover. It stops waiting if the sender exits. */

@@ -16,12 +16,12 @@ import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { RouteReceiver } from "../../node/routes/route-receiver.ts";
 import type { Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import type { Process, WaitingOptions } from "../../runtime/types.ts";
+import { HANDLER_GRACE_MS, WORK_WAIT } from "../../runtime/waiting/stop-times.ts";
 import { BACKOFF_MS, LOCAL_ATTEMPTS, retryDelayMs, STABLE_RUN_MS } from "./backoff.ts";
 import {
   abandonAfterFailure,
   awaitCallback,
   type CallbackOwner,
-  HANDLER_GRACE_MS,
   StartTimeoutError,
 } from "./callback-waits.ts";
 import { JobHandover } from "./handover.ts";
@@ -34,8 +34,6 @@ import type { Singleton, SingletonRole, Started } from "./types.ts";
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
-/** In a drain, how often a holder checks for work that may need it, and how long it waits for that if it has a successor. */
-const WORK_WAIT = { pollMs: 20, withSuccessorMs: 250 } as const;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";

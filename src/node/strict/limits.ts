@@ -8,11 +8,6 @@ export const MAX_CACHED_HOLDERS = 10_000;
 export const MAX_PENDING_QUESTIONS = 10_000;
 
 /**
- * How long a stopping node waits for the lease servers, in milliseconds. A server that misses the release lets the leases expire.
- */
-export const RELEASE_MS = 1_000;
-
-/**
  * Extra time added to a lease command's timeout, in milliseconds. Normally the quorum machine times out first, and reports the
  * reason. This backstop fires only if the event loop stalled before the machine got the command, or after a bug.
  */

@@ -1,9 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Clock } from "../../kernel/time/clock.ts";
 import { withStore } from "../../kernel/user-code.ts";
-
-/** No `onStop` is awaited for longer, and a callback that never settles must not keep its context open. */
-const MAX_OPEN_MS = 10_000;
+import { FINISH_MS } from "../waiting/stop-times.ts";
 
 /** Shared by all nodes of the process, because a hook may call through another node than its own. */
 const storage = new AsyncLocalStorage<OnStopContext>();
@@ -57,7 +55,8 @@ export function currentOnStopContext(): OnStopContext | undefined {
 /** Runs a handler or read that an `onStop` waits for, in a context that closes when it has finished. */
 export function runForOnStop(clock: Clock, callback: () => unknown): unknown {
   const context = new OnStopContext();
-  const cancel = clock.after(MAX_OPEN_MS, () => context.close());
+  // No `onStop` is awaited for longer, and a callback that never settles must not keep its context open.
+  const cancel = clock.after(FINISH_MS, () => context.close());
   const close = (): void => {
     cancel();
     context.close();

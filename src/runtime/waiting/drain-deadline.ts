@@ -1,25 +1,7 @@
 import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
 import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
 import type { RoundTrips } from "./round-trips.ts";
-
-/**
- * The end of a drain is reserved for stopping and handing over: this long, or half of the drain if that is less. A singleton's
- * handover takes up to four round trips, which must fit behind the stage `stopCallbacks`.
- */
-const RESERVE = { minMs: 2_000, roundTrips: 10 } as const;
-
-/** The stages of a drain, in order. Each value is the fraction of the reserve that remains when the stage times out. */
-const STAGES = {
-  /** Running calls, before their signal aborts. */
-  calls: 1,
-  /** Calls whose signal has aborted. */
-  abortedCalls: 0.55,
-  stopCallbacks: 0.4,
-  /** For an object with a store, which needs no handover, this is when an aborted call is abandoned. */
-  handover: 0.25,
-  storedStop: 0.15,
-  saves: 0.05,
-} as const;
+import { RESERVE, STAGES } from "./stop-times.ts";
 
 type DrainStage = keyof typeof STAGES;
 

@@ -6,11 +6,11 @@ export const SHELL: readonly Mutant[] = [
     name: "a stopping node fires its own monitors for its own processes",
     tier: "shell",
     edits: [
-      { file: "src/node/shell.ts", find: "    monitors.close();\n", replace: "" },
+      { file: "src/node/shell.ts", find: "    this.parts.monitors.close();\n", replace: "" },
       {
         file: "src/node/shell.ts",
         find: "await this.#reportExits(processes);",
-        replace: "await this.#reportExits(processes);\n    monitors.close();",
+        replace: "await this.#reportExits(processes);\n    this.parts.monitors.close();",
       },
     ],
     detectedBy: ["a node's own stop fires none of its monitors"],

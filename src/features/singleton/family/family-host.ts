@@ -13,6 +13,7 @@ import { spawnProcess } from "../../../node/core.ts";
 import type { LocalProcess } from "../../../runtime/processes/process.ts";
 import { Deadline } from "../../../runtime/scheduling/deadlines.ts";
 import type { WaitingOptions } from "../../../runtime/types.ts";
+import { DRAIN_POLL_MS } from "../../../runtime/waiting/stop-times.ts";
 import { checkMethodOptions, keysOf, toWaitOptions } from "../../../runtime/waiting/wait-options.ts";
 import { Candidate, type CandidateContext } from "../singleton.ts";
 import { joinOrExit, publishStatus } from "../singleton-group.ts";
@@ -31,7 +32,6 @@ const REFRESH_OPTIONS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true }
 const ANNOUNCE = { minMs: 500, roundTrips: 4 } as const;
 /** How often a host checks its lease servers, and whether it has missed a list. */
 const CHECK_MS = 1_000;
-const LEAVE_POLL_MS = 20;
 /**
  * A `stop` that takes this share of the time left to leave may need all the rest, and so may those that have not begun. Once one has
  * finished, the others may only be queueing for a connection. Stopping all jobs would then make their calls time out.
@@ -200,12 +200,12 @@ export class FamilyHost<T> implements SingletonFamily {
     while (this.#candidates.size > 0 && hasTime() && hasOthers()) {
       if (this.#areAllFull())
         for (const key of this.#candidates.keys()) if (!this.#isPlaced(key)) this.#withdraw(key);
-      await pause(clock, LEAVE_POLL_MS, this.#process.signal);
+      await pause(clock, DRAIN_POLL_MS, this.#process.signal);
     }
     for (const key of this.#candidates.keys()) this.#withdraw(key);
     await Promise.all(Array.from(this.#leavers.keys(), (candidate) => candidate.leaveInTurn()));
     while (this.#kept.size > 0 && leftMs() > 0 && !drainDeadline.hasPassed("saves") && hasOthers())
-      await pause(clock, LEAVE_POLL_MS, this.#process.signal);
+      await pause(clock, DRAIN_POLL_MS, this.#process.signal);
     if (this.#kept.size > 0)
       this.#context.log.warn({ singletons: this.#settings.family, states: this.#kept.size }, LOST_WARNING);
     this.#process.exit();

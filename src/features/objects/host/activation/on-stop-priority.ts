@@ -1,11 +1,9 @@
 import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import { monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { BlockedCall } from "../../../../runtime/callbacks/callbacks.ts";
+import { LEAVING_WAIT_MS } from "../../../../runtime/waiting/stop-times.ts";
 import type { Cluster } from "../../cluster.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
-
-/** How long a hook's message keeps its place on a host that stays only for its backlog. The drain's deadline may be near. */
-const LEAVING_WAIT_MS = 1_000;
 
 /** For one sending node: the last positions in the queue that move ahead, by rank. */
 interface Moves {

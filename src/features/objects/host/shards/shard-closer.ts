@@ -1,24 +1,19 @@
 import { exponentialBackoff } from "../../../../kernel/random.ts";
 import { MAX_TIMER_MS, monotonicNow } from "../../../../kernel/time/clock.ts";
+import {
+  FINISH_MS,
+  PAUSE_MS,
+  SERVE_MS,
+  STOP_PAUSE_MS,
+  STOP_ROUNDS,
+} from "../../../../runtime/waiting/stop-times.ts";
 import type { Cluster } from "../../cluster.ts";
 import { type CallLink, isOnStop } from "../../messages.ts";
 import { keyOfText } from "../../shards.ts";
 import type { StopReason } from "../../types.ts";
-import { Activation, FINISH_MS } from "../activation/activation.ts";
+import { Activation } from "../activation/activation.ts";
 import type { ObjectTable, Slot } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
-
-/**
- * How long a closing shard pauses for its running calls. Grows with each attempt, so that overlapping calls cannot block it for
- * ever.
- */
-const PAUSE_MS = { first: 250, last: 2_000 } as const;
-/** How long a closing shard pauses for `onStop` and the last saves. */
-export const STOP_PAUSE_MS = 1_000;
-/** After this long, a closing shard no longer reopens to serve its other objects while it waits for slow ones. */
-export const SERVE_MS = 30_000;
-/** Maximum number of stop rounds. An `onStop` can start other objects, whose `onStop` can do the same. */
-export const STOP_ROUNDS = 3;
 
 /**
  * Which calls a closing shard accepts: all, those of other objects, those that its own objects or an `onStop` wait for, only the

@@ -1,6 +1,7 @@
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { type Cancel, type Clock, monotonicNow } from "../../kernel/time/clock.ts";
-import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messages.ts";
+import { type CallLink, CYCLE, type CycleSearch } from "./messages.ts";
+import type { QueuedCall, TurnQueue } from "./turn-queue.ts";
 
 /** Deadlock detection starts when a call from another object has been queued for this long. */
 const CHECK_MS = 250;
@@ -19,15 +20,9 @@ export type CycleProbe = (
   search: CycleSearch,
 ) => Promise<readonly CallLink[] | undefined>;
 
-export interface QueuedCall {
-  readonly chain: readonly CallLink[];
-  refuse(answer: HostReply): void;
-}
-
 /** A running or starting object, as seen by deadlock detection. */
 export interface WaitGraphNode {
-  /** Queued calls, oldest first. */
-  readonly turns: QueuedCall[];
+  readonly turns: TurnQueue<QueuedCall>;
   /** Outgoing calls to other objects that the running call is waiting for. */
   readonly outgoingCalls: ReadonlyMap<CallLink, readonly [type: string, key: string]> | undefined;
 }
@@ -65,11 +60,10 @@ export class DeadlockDetector {
   }
 
   async #check(): Promise<void> {
-    const { outgoingCalls, turns } = this.#object;
-    const nested = turns.filter(({ chain }) => chain.length > 0);
+    const nested = [...this.#object.turns].filter(({ chain }) => chain.length > 0);
     if (nested.length === 0) return;
     // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
-    if (outgoingCalls !== undefined) await this.#checkCalls(nested);
+    if (this.#object.outgoingCalls !== undefined) await this.#checkCalls(nested);
     if (!this.#isStopped) this.watch();
   }
 
@@ -110,16 +104,14 @@ export class DeadlockDetector {
   }
 
   #refuseIfHighest(turn: QueuedCall, goal: CallLink, others: readonly CallLink[]): void {
-    const index = this.#object.turns.indexOf(turn);
-    if (index === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
-    this.#object.turns.splice(index, 1);
-    turn.refuse([CYCLE, [goal, ...others]]);
+    if (others.some((other) => nameOf(other) > nameOf(goal))) return;
+    this.#object.turns.refuse(turn, [CYCLE, [goal, ...others]]);
   }
 }
 
 /** Follows an object's outgoing calls in search of `goal`. @returns the queued calls of the cycle, or undefined if there is none */
 export async function findCycle(
-  { outgoingCalls }: WaitGraphNode,
+  { outgoingCalls }: Pick<WaitGraphNode, "outgoingCalls">,
   goal: CallLink,
   steps: number,
   probe: CycleProbe,

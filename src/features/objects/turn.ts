@@ -92,7 +92,7 @@ const CYCLE_HINT =
 /** Returns the calls that a running turn blocks. A service passes no `chain` on, so a cycle through one can only be suspected. */
 export function* blockedCallsOf(
   { caller }: Turn,
-  queued: readonly Turn[],
+  queued: Iterable<Turn> & { readonly length: number },
   node: { callsService(): boolean },
 ): Iterable<BlockedCall> {
   for (const turn of queued) if (turn.caller !== undefined) yield turn.caller;

@@ -212,7 +212,7 @@ export const OBJECTS: readonly Mutant[] = [
     [INVARIANT_ZERO_DOWNTIME_RESTART, INVARIANT_EVERY_OBJECT_IS_REACHABLE],
     3_700,
     "host/object-table.ts",
-    "else turn.refuse([NOT_OWNER, shard]);",
-    "",
+    "slot.turns.refuseWhere(isRefused, [NOT_OWNER, shard]);",
+    "for (const turn of slot.turns.takeAll()) if (!isRefused(turn)) slot.turns.push(turn);",
   ),
 ];

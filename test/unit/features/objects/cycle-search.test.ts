@@ -8,6 +8,7 @@ import {
 import { type CallLink, CYCLE } from "../../../../src/features/objects/messages.ts";
 import type { Pid } from "../../../../src/kernel/ids.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+import { queueOf } from "./queue-of.ts";
 
 const link = (pid: string, call = 1): CallLink => ["t", pid, pid as Pid, call];
 const calling = (...links: CallLink[]) => new Map(links.map((by) => [by, ["t", by[1]] as const]));
@@ -23,7 +24,7 @@ test("deadlock detection continues after a failed probe, and stops after 16 step
 });
 
 test("a reported deadlock cycle lists only queued calls", async () => {
-  const turns = [{ chain: [link("x"), link("a")], refuse: () => undefined }];
+  const turns = queueOf([{ chain: [link("x"), link("a")], refuse: () => undefined }]);
   const object = { turns, outgoingCalls: calling(link("goal")) };
   const search = (by: CallLink) =>
     continueCycleSearch(object, { by, goal: link("goal"), steps: 1 }, async () => undefined);
@@ -38,7 +39,7 @@ test.each([
 ])("the deadlock detector %s", async (_, other, event, refusals, timers) => {
   const clock = new VirtualClock();
   const replies: unknown[] = [];
-  const turns = [{ chain: [link("b")], refuse: (reply: unknown) => replies.push(reply) }];
+  const turns = queueOf([{ chain: [link("b")], refuse: (reply: unknown) => replies.push(reply) }]);
   const detector = new DeadlockDetector(clock, { turns, outgoingCalls: calling(link("x")) }, async () => [
     link(other),
   ]);

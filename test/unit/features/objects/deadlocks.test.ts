@@ -114,7 +114,7 @@ test("a deadlock search probes no other call of the object that has its goal", a
   const links = [1, 2].map((call) => ["room", "a", "pid", call] as never);
   const outgoingCalls = new Map(links.map((link) => [link, ["room", "b"] as never]));
   const probe = vi.fn(async () => undefined);
-  expect(await findCycle({ outgoingCalls, turns: [] }, links[1] as never, 0, probe)).toEqual([]);
+  expect(await findCycle({ outgoingCalls }, links[1] as never, 0, probe)).toEqual([]);
   expect(probe).not.toHaveBeenCalled();
 });
 

@@ -26,6 +26,7 @@ import { assign, bitsOf, SHARDS } from "../../../../src/features/objects/shards.
 import { blockedCallsOf, callbackName, type Turn } from "../../../../src/features/objects/turn.ts";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+import { queueOf } from "./queue-of.ts";
 
 const BYTES = Uint8Array.of(0x90);
 const link = (pid: string) => ["t", pid, pid, 1] as unknown as CallLink;
@@ -161,7 +162,7 @@ test("warnings identify an object's callback by type, method and key", () => {
 
 test("a deadlock search ignores a cycle that was broken while it ran", async () => {
   const outgoingCalls = new Map([[link("a"), ["t", "b"] as const]]);
-  const object = { turns: [{ chain: [link("by")], refuse: vi.fn() }], outgoingCalls };
+  const object = { turns: queueOf([{ chain: [link("by")], refuse: vi.fn() }]), outgoingCalls };
   const search = { by: link("by"), goal: link("goal"), steps: 1 };
   const after = (change: () => unknown) => async () => {
     change();
@@ -171,7 +172,7 @@ test("a deadlock search ignores a cycle that was broken while it ran", async () 
     await continueCycleSearch(
       object,
       search,
-      after(() => object.turns.pop()),
+      after(() => object.turns.shift()),
     ),
   ).toBeUndefined();
   expect(
@@ -186,12 +187,12 @@ test("a deadlock search ignores a cycle that was broken while it ran", async () 
 
 test("deadlock detection repeats only while a call from another object is queued", async () => {
   const clock = new VirtualClock();
-  const turns = [[], [link("a")]].map((chain) => ({ chain, refuse: vi.fn() }));
+  const turns = queueOf([[link("a")], []].map((chain) => ({ chain, refuse: vi.fn() })));
   const detector = new DeadlockDetector(clock, { turns, outgoingCalls: undefined }, vi.fn());
   detector.watch();
   clock.advanceBy(250);
   expect(clock.pending).toBe(1);
-  turns.pop();
+  turns.shift();
   clock.advanceBy(250);
   expect(clock.pending).toBe(0);
   detector.watch();

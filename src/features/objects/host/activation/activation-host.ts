@@ -1,4 +1,3 @@
-import type { ByteLimit } from "../../../../kernel/values/value-walk.ts";
 import type { Process } from "../../../../runtime/types.ts";
 import type { Cluster } from "../../cluster.ts";
 import type { CycleProbe } from "../../deadlock-detector.ts";
@@ -16,8 +15,6 @@ export interface ActivationHost<Activation> {
   readonly store: StoreClient | undefined;
   readonly observer: TypeObserver;
   readonly deletedCalls: DeletedCalls;
-  /** Size limit for the result of a call. */
-  readonly resultLimit: ByteLimit;
   /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
   /** True while a last host leaves, and the handlers and singletons of draining nodes have finished. */

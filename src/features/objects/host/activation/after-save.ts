@@ -2,9 +2,12 @@ import { runCaught } from "../../../../kernel/user-code.ts";
 import { Value } from "../../../../kernel/values/value.ts";
 import type { RunQueue } from "../../../../runtime/scheduling/run-queue.ts";
 import type { Span } from "../../../../runtime/telemetry/tracer.ts";
+import type { ObjectId } from "../../store.ts";
 import type { Turn } from "../../turn.ts";
-import { droppedAnswerError, type RememberedCall, readFailure } from "./answers.ts";
+import type { ActivationHost } from "./activation-host.ts";
+import { droppedAnswerError, readFailure } from "./answers.ts";
 import type { MemoryAccount } from "./memory-account.ts";
+import type { ObjectState } from "./object-state.ts";
 import type { Saver } from "./saver.ts";
 import type { Snapshot } from "./snapshot.ts";
 
@@ -18,6 +21,8 @@ const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
 type Effect = (state: never) => unknown;
 
 interface Owner {
+  readonly id: ObjectId;
+  readonly state: ObjectState;
   readonly saver: Saver;
   readonly account: MemoryAccount;
   readonly runQueue: RunQueue;
@@ -49,17 +54,18 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
   );
 }
 
-/** Replies to a repeated call with what the object remembers of it. */
-export function answerAgain(
-  owner: Owner,
-  turn: Turn,
-  [, bytes, isDropped]: RememberedCall,
-  maxBytes: number,
-): void {
+/** Replies to a repeated call with what the object remembers of it. @returns false if the call has to run */
+export function answerIfRepeated(owner: Owner, turn: Turn, host: ActivationHost<never>): boolean {
+  if (turn.id === undefined) return false;
+  const known =
+    owner.state.answerTo(turn.id, turn.firstSentMs) ?? host.deletedCalls.answerTo(owner.id.key, turn);
+  if (known === undefined) return false;
+  const [, bytes, isDropped] = known;
   if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
-  else if (isDropped === true) turn.fail(droppedAnswerError(maxBytes), true);
+  else if (isDropped === true) turn.fail(droppedAnswerError(host.cluster.answerBytes), true);
   else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
   else answerWhenSaved(owner, turn, Value.fromBytes(bytes));
+  return true;
 }
 
 /** Runs the effects of `self.after` once all changes so far are saved. */

@@ -4,6 +4,7 @@ import type { BlockedCall } from "../../../../runtime/callbacks/callbacks.ts";
 import { LEAVING_WAIT_MS } from "../../../../runtime/waiting/stop-times.ts";
 import type { Cluster } from "../../cluster.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
+import type { TurnQueue } from "../../turn-queue.ts";
 
 /** For one sending node: the last positions in the queue that move ahead, by rank. */
 interface Moves {
@@ -19,16 +20,19 @@ interface Moves {
 
 /**
  * Lets the calls that an `onStop` waits for overtake a backlog of sends in one object's queue, because a hook cannot try again later.
- * It does so only where 0.5.0 dropped or refused sends, so that programs which lost nothing there keep their order.
+ * The queue keeps arrival order until the send at its front is overdue (it has waited `limits.callMs`, or its node is gone), or a
+ * hook's message has waited `LEAVING_WAIT_MS` on a host that stays only for its backlog. Then the hook's call moves ahead, with the
+ * earlier messages of its node. It overtakes those too if one is overdue or, in the second case, if it came through `self.object`.
+ * A hook's send moves only in the second case. 0.5.0 dropped sends in both, so programs that lost nothing there keep their order.
  */
 export class OnStopPriority {
   readonly #cluster: Cluster;
-  readonly #turns: Turn[];
+  readonly #turns: TurnQueue;
   /** Describe the hooks' messages that may yet move ahead. They save scans of the queue, which the messages may have left. */
   #arrivedAtMs = Number.POSITIVE_INFINITY;
   #hasCall = false;
 
-  constructor(cluster: Cluster, turns: Turn[]) {
+  constructor(cluster: Cluster, turns: TurnQueue) {
     this.#cluster = cluster;
     this.#turns = turns;
   }
@@ -42,7 +46,7 @@ export class OnStopPriority {
   /** Called before the first turn of the queue starts. */
   reorder(staysForBacklog: boolean): void {
     const turns = this.#turns;
-    const [first] = turns;
+    const { first } = turns;
     if (first?.isSend !== true) return;
     const nowMs = monotonicNow(this.#cluster.clock);
     const isUrgent = (): boolean => staysForBacklog && nowMs >= this.#arrivedAtMs + LEAVING_WAIT_MS;
@@ -55,14 +59,14 @@ export class OnStopPriority {
     const byNode = this.#plan(isUrgent(), nowMs);
     if (isUrgent()) this.#arrivedAtMs = Number.POSITIVE_INFINITY;
     const ranks: [Turn[], Turn[], Turn[], Turn[]] = [[], [], [], []];
-    for (const [index, turn] of turns.splice(0).entries())
+    for (const [index, turn] of turns.takeAll().entries())
       ranks[rankOf(turn, index, turn.caller && byNode.get(turn.caller.node))].push(turn);
     for (const turn of ranks.flat()) turns.push(turn);
   }
 
   #plan(isUrgent: boolean, nowMs: number): ReadonlyMap<BlockedCall["node"], Moves> {
     const byNode = new Map<BlockedCall["node"], Moves>();
-    for (const [index, turn] of this.#turns.entries()) {
+    for (const [index, turn] of [...this.#turns].entries()) {
       if (turn.caller === undefined) continue;
       const moves = getOrCreate(byNode, turn.caller.node, noMoves);
       if (turn.isSend === true) moves.hasOverdue ||= this.#isOverdue(turn, nowMs);

@@ -4,6 +4,7 @@ import { SWEEP_MS } from "../../../../runtime/processes/mailbox.ts";
 import type { Cluster } from "../../cluster.ts";
 import { FULL, type HostReply } from "../../messages.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
+import type { TurnQueue } from "../../turn-queue.ts";
 import { OnStopPriority } from "./on-stop-priority.ts";
 import { SEND_BACKLOG } from "./warnings.ts";
 
@@ -17,9 +18,8 @@ export function timeoutRefusal({ caller }: Pick<Turn, "caller">): HostReply {
   return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
 }
 
-/** The call queue of an object. */
-interface TurnQueue {
-  readonly turns: Turn[];
+interface QueueOwner {
+  readonly turns: TurnQueue;
   readonly isQuiet: boolean;
   readonly saver: { readonly waiting: number };
   backlog: TurnBacklog | undefined;
@@ -27,15 +27,15 @@ interface TurnQueue {
 }
 
 /** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
-export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostReply | undefined {
-  const saving = queue.saver.waiting;
-  if (!queue.isQuiet || saving >= cluster.mailbox) queue.backlog ??= new TurnBacklog(cluster, queue);
-  return queue.backlog?.refusalOf(call, saving);
+export function refusalOf(call: Turn, owner: QueueOwner, cluster: Cluster): HostReply | undefined {
+  const saving = owner.saver.waiting;
+  if (!owner.isQuiet || saving >= cluster.mailbox) owner.backlog ??= new TurnBacklog(cluster, owner);
+  return owner.backlog?.refusalOf(call, saving);
 }
 
 /** Removes and returns the first entry of a non-empty queue. Undefined if that entry is refused or its caller has given up. */
 export function nextTurn(
-  { backlog, turns }: TurnQueue,
+  { backlog, turns }: QueueOwner,
   { runQueue }: Cluster,
   staysForBacklog = false,
 ): Turn | undefined {
@@ -55,20 +55,16 @@ export class TurnBacklog {
   onStopPriority: OnStopPriority | undefined;
   readonly #cluster: Cluster;
   readonly #now: () => number;
-  /** The object's call queue. Other code removes entries from it too. */
-  readonly #turns: Turn[];
-  readonly #queue: TurnQueue;
+  readonly #turns: TurnQueue;
+  readonly #owner: QueueOwner;
   readonly #shedder = new LoadShedder();
-  /** Total size of the queued calls. Valid only while the queue has `#counted` entries. */
-  #bytes = 0;
-  #counted = 0;
   #isUsed = true;
 
-  constructor(cluster: Cluster, queue: TurnQueue) {
+  constructor(cluster: Cluster, owner: QueueOwner) {
     this.#cluster = cluster;
     this.#now = () => monotonicNow(cluster.clock);
-    this.#turns = queue.turns;
-    this.#queue = queue;
+    this.#turns = owner.turns;
+    this.#owner = owner;
     this.#sweepLater();
   }
 
@@ -78,7 +74,7 @@ export class TurnBacklog {
     this.#isUsed = true;
     let refusal = this.#limitReached(turn, saving);
     // Callers mostly time out in arrival order, so scan for expired calls only if the first one has expired.
-    if (refusal !== undefined && turns[0]?.isAwaited() === false) {
+    if (refusal !== undefined && turns.first?.isAwaited() === false) {
       this.#removeExpired();
       refusal = this.#limitReached(turn, saving);
     }
@@ -91,7 +87,6 @@ export class TurnBacklog {
       this.onStopPriority.add(turn);
     } else if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
-    this.#count(turn, 1);
     return undefined;
   }
 
@@ -99,7 +94,6 @@ export class TurnBacklog {
   mayBegin(turn: Turn): boolean {
     const { caller } = turn;
     const nowMs = this.#now();
-    this.#count(turn, -1);
     const mayBegin =
       !this.#isExpired(turn, nowMs) &&
       (caller === undefined || this.#shedder.mayBegin(caller, nowMs, 1, this.#turns.length));
@@ -112,12 +106,8 @@ export class TurnBacklog {
     const { mailbox, mailboxBytes } = this.#cluster;
     const turns = this.#turns;
     if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
-    if (this.#counted !== turns.length) {
-      this.#counted = turns.length;
-      this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
-    }
-    const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
-    if (isFull) return [FULL, "mailboxBytes", mailboxBytes.bytes];
+    if (turns.bytes > 0 && !mailboxBytes.allows(turns.bytes + bytes))
+      return [FULL, "mailboxBytes", mailboxBytes.bytes];
     if (renewalMs === undefined) return undefined;
     const waitedMs = this.#waitedMs(turns.find(({ caller }) => caller !== undefined));
     return waitedMs > renewalMs ? refusalOfLateSends(this.#cluster) : undefined;
@@ -130,19 +120,12 @@ export class TurnBacklog {
 
   /** Sends do not expire, so load shedding neither refuses nor reports them. */
   #warnOfLateSends(): void {
-    const waitedMs = Math.floor(this.#waitedMs(this.#turns.find(({ isSend }) => isSend)));
+    const turns = this.#turns;
+    const waitedMs = Math.floor(this.#waitedMs(turns.find(({ isSend }) => isSend)));
     if (waitedMs < this.#cluster.callMs) return;
     // A burst that has ended and delays no call is harmless.
-    if (!this.#isUsed && this.#turns.every(({ caller, isSend }) => isSend || caller === undefined)) return;
-    this.#queue.warn(
-      SEND_BACKLOG,
-      `The oldest has waited ${waitedMs} ms in a queue of ${this.#turns.length}.`,
-    );
-  }
-
-  #count({ bytes = 0 }: Turn, sign: 1 | -1): void {
-    this.#counted += sign;
-    this.#bytes += sign * bytes;
+    if (!this.#isUsed && !turns.some(({ caller, isSend }) => !isSend && caller !== undefined)) return;
+    this.#owner.warn(SEND_BACKLOG, `The oldest has waited ${waitedMs} ms in a queue of ${turns.length}.`);
   }
 
   #isExpired(turn: Turn, nowMs: number): boolean {
@@ -154,7 +137,7 @@ export class TurnBacklog {
   #removeExpired(): void {
     if (this.#turns.length === 0) return;
     const nowMs = this.#now();
-    for (const turn of this.#turns.splice(0)) {
+    for (const turn of this.#turns.takeAll()) {
       if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) {
         this.#cluster.runQueue.skipped(turn.caller);
         turn.refuse(timeoutRefusal(turn));
@@ -173,7 +156,7 @@ export class TurnBacklog {
         this.#shedder.isOverloadedAt(this.#now())
       )
         this.#sweepLater();
-      else this.#queue.backlog = undefined;
+      else this.#owner.backlog = undefined;
       this.#isUsed = false;
     };
     this.#cluster.clock.after(SWEEP_MS, sweep, () => (this.#turns.length > 0 ? Number.POSITIVE_INFINITY : 0));

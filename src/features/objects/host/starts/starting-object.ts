@@ -1,13 +1,7 @@
 import { type Cancel, type Clock, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
 import { type BlockedCall, stillRunningMessage } from "../../../../runtime/callbacks/callbacks.ts";
-import type { Span } from "../../../../runtime/telemetry/tracer.ts";
 import type { RoundTrips } from "../../../../runtime/waiting/round-trips.ts";
-import {
-  type CycleProbe,
-  DeadlockDetector,
-  type QueuedCall,
-  type WaitGraphNode,
-} from "../../deadlock-detector.ts";
+import { type CycleProbe, DeadlockDetector, type WaitGraphNode } from "../../deadlock-detector.ts";
 import type { ObjectMemory } from "../../eviction/object-memory.ts";
 import type { ObjectStart } from "../../eviction/waiting-starts.ts";
 import { type HostReply, MOVED, NOT_STARTED } from "../../messages.ts";
@@ -15,7 +9,8 @@ import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isDamage } from "../../stores/damage.ts";
 import { StoreTimeoutError } from "../../stores/deadline.ts";
-import { callbackName, isForOnStop } from "../../turn.ts";
+import { callbackName, isForOnStop, type Turn } from "../../turn.ts";
+import { type QueuedCall, TurnQueue } from "../../turn-queue.ts";
 import type { Activation } from "../activation/activation.ts";
 import type { Loader } from "../activation/loader.ts";
 import { OBJECT_BYTES } from "../activation/memory-account.ts";
@@ -55,22 +50,15 @@ export function replyDeadline(
 }
 
 /** A request for an object. It is performed once the object is running, or refused if the object cannot start. */
-export interface PendingRequest extends QueuedCall {
-  /** Undefined if no caller is waiting for a reply. */
-  readonly caller?: BlockedCall | undefined;
+export interface PendingRequest extends QueuedCall, Pick<Turn, "isAwaited" | "isSend"> {
   /** The latest time to reply before the caller times out, on the monotonic clock. */
   answerByMs?: number | undefined;
-  /** True for a one-way message. Those from nodes of 0.5.0 look like calls. */
-  readonly isSend?: boolean;
   /**
    * Set for a one-way message without a timeout. It competes for memory like a call with this timeout, but outlasts a slow store
    * or hook.
    */
   readonly renewalMs?: number | undefined;
-  readonly span?: Span | undefined;
   isForOnStop?: boolean;
-  /** True if the request is still needed. */
-  isAwaited(): boolean;
   perform(activation: Activation): void;
 }
 
@@ -92,7 +80,7 @@ export interface StartContext {
 /** An object that is starting, with the requests that are waiting for it. */
 export class StartingObject implements WaitGraphNode, ObjectStart {
   readonly id: ObjectId;
-  readonly turns: PendingRequest[] = [];
+  readonly turns = new TurnQueue<PendingRequest>();
   readonly isQuiet = false;
   readonly isSettled = false;
   /** Resolves when the start has succeeded or failed. */
@@ -285,7 +273,7 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     const discardsSends = isLeaving && this.backoff === undefined && !isDamage(cause);
     const full =
       (hook ?? this.failure) === undefined ? undefined : this.#context.refusalOfSends?.(hook === undefined);
-    for (const request of this.turns.splice(0)) {
+    for (const request of this.turns.takeAll()) {
       if (mayYetStart && full === undefined && request.renewalMs !== undefined)
         request.answerByMs = nowMs + request.renewalMs;
       if (request.answerByMs === undefined || request.answerByMs > nowMs) this.#enqueue(request);

@@ -102,7 +102,6 @@ export class StoreAdmission {
     if (!call.isHeld) return false;
     const slot = this.#slotOf(id);
     const activation = slot instanceof Activation ? slot : undefined;
-    const queue: unknown[] = slot?.turns ?? [];
     // A call whose object is still loading has been refused by this time.
     const isOutOfTime = nowMs >= (call.isWaiting ? deadline.expiresAtMs : (call.answerByMs ?? 0));
     if (isOutOfTime) missed.record(deadline, nowMs);
@@ -113,11 +112,7 @@ export class StoreAdmission {
       return true;
     // The queue resumes also if the call has left it in another way, because the calls behind it have waited too.
     call.isHeld = false;
-    const index = isInTime ? -1 : queue.indexOf(call);
-    if (index !== -1) {
-      queue.splice(index, 1);
-      call.refuse(timeoutRefusal(call));
-    }
+    if (!isInTime) slot?.turns.refuse(call, timeoutRefusal(call));
     activation?.account.resume();
     return false;
   }

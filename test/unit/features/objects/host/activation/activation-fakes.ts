@@ -70,6 +70,7 @@ function fakeCluster() {
     clock,
     counts,
     mailbox: 2,
+    messageLimit: { name: "messageBytes", bytes: 1_000 },
     answerBytes: 1_000,
     random: new SeededRandom("activation"),
     memory: new ObjectMemory(new ByteBudget("objectBytes", 2 ** 30), clock, counts),
@@ -117,7 +118,6 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     cluster,
     definition,
     store: isStored ? store.client : undefined,
-    resultLimit: { name: "messageBytes", bytes: 1_000 },
     deletedCalls: new DeletedCalls(),
     runningTurns: 0,
     observer: {

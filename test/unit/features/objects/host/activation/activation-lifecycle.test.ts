@@ -233,7 +233,7 @@ test.each(["stop", "abandon"] as const)(
     call((self) => self.alarm(100));
     void activation[end]("idle");
     await pass(100);
-    expect(activation.turns).toEqual([]);
+    expect([...activation.turns]).toEqual([]);
   },
 );
 

@@ -7,7 +7,8 @@ import { nextTurn, refusalOf } from "../../../../../../src/features/objects/host
 import { WaitingReads } from "../../../../../../src/features/objects/host/activation/waiting-reads.ts";
 import { FULL, NOT_OWNER, WATCHED } from "../../../../../../src/features/objects/messages.ts";
 import { hasRoom } from "../../../../../../src/features/objects/queue-capacity.ts";
-import { hookTurn, type Turn } from "../../../../../../src/features/objects/turn.ts";
+import { hookTurn } from "../../../../../../src/features/objects/turn.ts";
+import { TurnQueue } from "../../../../../../src/features/objects/turn-queue.ts";
 import {
   formatVersion,
   isOlder,
@@ -164,10 +165,18 @@ test("an object's mailbox refuses calls beyond its byte limit or its call limit"
   const clock = new VirtualClock();
   const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
   const cluster = { clock, callMs: 5_000, mailbox: 4, mailboxBytes } as unknown as Cluster;
-  const queue = { turns: [] as Turn[], isQuiet: false, saver: { waiting: 0 }, backlog: undefined, warn() {} };
+  const queue = {
+    turns: new TurnQueue(),
+    isQuiet: false,
+    saver: { waiting: 0 },
+    backlog: undefined,
+    warn() {},
+  };
   const add = (bytes: number) => {
     const turn = hookTurn("call", { run: () => undefined, fail: () => undefined, bytes });
-    return refusalOf(turn, queue, cluster) ?? queue.turns.push(turn);
+    const refusal = refusalOf(turn, queue, cluster);
+    if (refusal === undefined) queue.turns.push(turn);
+    return refusal ?? queue.turns.length;
   };
   const full = [FULL, "mailboxBytes", 100];
   expect([add(500), add(1)]).toEqual([1, full]);
@@ -177,7 +186,7 @@ test("an object's mailbox refuses calls beyond its byte limit or its call limit"
   expect([add(61), add(60)]).toEqual([full, 2]);
   queue.saver.waiting = 2;
   expect(add(0)).toEqual([FULL, "mailbox", 4]);
-  queue.turns.length = 0;
+  queue.turns.takeAll();
   clock.advanceBy(60_000);
   expect([queue.backlog, clock.pending]).toEqual([undefined, 0]);
   Object.assign(queue, { isQuiet: true, saver: { waiting: 4 } });

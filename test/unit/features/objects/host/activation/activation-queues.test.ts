@@ -104,7 +104,7 @@ test("a full mailbox makes room by refusing calls whose callers have given up", 
   expect(enqueue().replies).toEqual([{ refusal: [FULL, "mailbox", 2] }]);
   first.giveUp();
   const third = enqueue();
-  expect([first.replies, third.replies, activation.turns]).toEqual([
+  expect([first.replies, third.replies, [...activation.turns]]).toEqual([
     [TOO_LATE],
     [],
     [second.turn, third.turn],
@@ -119,7 +119,11 @@ test("a busy object drops abandoned calls from its mailbox, but keeps its hooks"
   call.giveUp();
   hook.giveUp();
   await pass(SWEEP_MS);
-  expect([call.replies, activation.turns, activation.backlog]).toEqual([[TOO_LATE], [hook.turn], undefined]);
+  expect([call.replies, [...activation.turns], activation.backlog]).toEqual([
+    [TOO_LATE],
+    [hook.turn],
+    undefined,
+  ]);
 });
 
 test.each(["its caller has given up", "the node is too busy"])(

@@ -51,7 +51,7 @@ test.each([
   if (hook !== undefined) starting.enterHook(hook);
   clock.advanceBy(100);
   expect(refuse.mock.calls).toMatchObject([[[NOT_STARTED, { message: expect.stringContaining(message) }]]]);
-  expect([starting.turns, starting.isRunningHook]).toEqual([[], hook !== undefined]);
+  expect([[...starting.turns], starting.isRunningHook]).toEqual([[], hook !== undefined]);
 });
 
 test("a starting object checks for deadlocks only once another object calls it", () => {
@@ -82,6 +82,7 @@ function holdCall() {
     caller,
     answerByMs: 800,
     isHeld: false,
+    bytes: 0,
     isWaiting: true,
     isAwaited: yes,
     refuse: vi.fn(),
@@ -99,7 +100,7 @@ test("a call waiting for an overloaded store to load its object is refused at it
   clock.advanceBy(999);
   expect(call.isHeld).toBe(true);
   clock.advanceBy(1);
-  expect([call.refuse.mock.calls, starting.turns, clock.pending]).toEqual([
+  expect([call.refuse.mock.calls, [...starting.turns], clock.pending]).toEqual([
     [[[FULL, "timeoutMs", 1_000]]],
     [],
     0,
@@ -113,7 +114,7 @@ test.each([
   const { call, client, clock, starting } = holdCall();
   clock.advanceBy(afterMs);
   call.isWaiting = false;
-  starting.turns.pop();
+  starting.turns.shift();
   clock.advanceBy(50);
   expect([client.missed.covers(1_000, afterMs + 50), call.refuse.mock.calls, clock.pending]).toEqual([
     isMissed,

@@ -77,7 +77,7 @@ describe("starting an object", () => {
     request();
     start.markForOnStop();
     expect([start.isAwaited(), start.isForOnStop()]).toEqual([true, true]);
-    expect(starting.turns.map(({ isForOnStop }) => isForOnStop)).toEqual([true, true]);
+    expect([...starting.turns].map(({ isForOnStop }) => isForOnStop)).toEqual([true, true]);
   });
 
   test("each call that waits for a slow-starting object fails at its own deadline", () => {

@@ -4,6 +4,7 @@ import { IncomingCall } from "../../../../../../src/features/objects/host/incomi
 import { StoreAdmission } from "../../../../../../src/features/objects/host/store/store-admission.ts";
 import { FULL } from "../../../../../../src/features/objects/messages.ts";
 import type { StoreNeeds } from "../../../../../../src/features/objects/stores/client/store-client.ts";
+import { TurnQueue } from "../../../../../../src/features/objects/turn-queue.ts";
 import { MissedDeadlines } from "../../../../../../src/runtime/overload/missed-deadlines.ts";
 import { VirtualClock } from "../../../../../../src/testing/virtual-clock.ts";
 
@@ -21,7 +22,7 @@ function setUp() {
     saves: { isIdle: false },
   };
   const object = {
-    turns: [] as object[],
+    turns: new TurnQueue(),
     isSettled: true,
     state: { definition: { calls: { add: 0, get: 0 } } },
     account: { resume: vi.fn() },
@@ -33,6 +34,7 @@ function setUp() {
     const call = {
       name,
       caller: { timeoutMs: 1_000, expiresAtMs: clock.now().monotonicMs + 1_000 },
+      bytes: 0,
       isHeld: false,
       isWaiting: true,
       isAwaited: () => true,
@@ -41,7 +43,7 @@ function setUp() {
       refuse: vi.fn(),
     };
     if (!admission.refuses(ID, Object.setPrototypeOf(call, IncomingCall.prototype), activation))
-      object.turns.push(call);
+      object.turns.push(call as never);
     return call;
   };
   return { client, clock, object, send };
@@ -76,7 +78,7 @@ test("a slow store causes object calls to be refused only after one call has tim
   expect(object.turns).toHaveLength(2);
   clock.advanceBy(1);
   for (const call of [first, second, send()]) expect(call.refuse.mock.calls).toEqual([[REFUSAL]]);
-  expect([object.turns, clock.pending, client.countRefusal.mock.calls.length]).toEqual([[], 0, 1]);
+  expect([[...object.turns], clock.pending, client.countRefusal.mock.calls.length]).toEqual([[], 0, 1]);
   client.isInTime.mockReturnValue(true);
   expect(send().refuse).not.toHaveBeenCalled();
 });
@@ -95,7 +97,7 @@ test("a call delayed by a slow store leaves the object's queue when its caller g
   const { clock, object, send } = setUp();
   send().isAwaited = () => false;
   clock.advanceBy(50);
-  expect([object.turns, object.account.resume.mock.calls.length]).toEqual([[], 1]);
+  expect([[...object.turns], object.account.resume.mock.calls.length]).toEqual([[], 1]);
   expect(send().refuse).not.toHaveBeenCalled();
 });
 

@@ -22,6 +22,8 @@ export class KeyPrefixCheck {
     const found = await runScript(commands, request, FIND_UNPREFIXED, [key], [key]).then(String, () => "");
     if (found === "") return;
     this.#checksLeft = 0;
+    // Each further try would add an entry to the ACL log.
+    if (found === "refused") return;
     const prefixed = `${this.#access.keyPrefix}${KEY_PREFIX}`;
     this.#access.warn(
       found === "ignored"

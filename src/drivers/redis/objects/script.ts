@@ -176,10 +176,12 @@ return type(info) == 'string' and info
 `);
 
 /**
- * KEYS: an object's hash, to which the client may add its prefix. ARGV: the same. Replies `ignored` if it added none, and `hidden`
- * if the key without the prefix has a state.
+ * KEYS: an object's hash, to which the client may add its prefix. ARGV: the same. Replies `ignored` if it added none, `hidden`
+ * if the key without the prefix has a state, and `refused` if it cannot be read.
  */
 export const FIND_UNPREFIXED = script(`
 if KEYS[1] == ARGV[1] then return 'ignored' end
-return type(redis.pcall('HGET', ARGV[1], 'state')) == 'string' and 'hidden' or ''
+local state = redis.pcall('HGET', ARGV[1], 'state')
+if type(state) == 'table' then return 'refused' end
+return type(state) == 'string' and 'hidden' or ''
 `);

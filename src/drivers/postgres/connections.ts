@@ -11,6 +11,7 @@ import {
   succeededInTransaction,
   type TransactionClient,
   trackTransactions,
+  warnOfOpenTransactions,
 } from "./open-transaction.ts";
 import { PreparedStatements } from "./prepared.ts";
 
@@ -88,7 +89,9 @@ export class Connections {
       types: AS_TEXT,
       query_timeout: timeoutMs,
     });
-    const result = isPlainPool(pool)
+    const isPlain = isPlainPool(pool);
+    if (!isPlain && isFullPool(pool)) warnOfOpenTransactions(pool);
+    const result = isPlain
       ? this.#queryOutsideTransaction(pool, statement, request)
       : pool.query(limited(statement));
     return new Promise((resolve, reject) => {

@@ -1,3 +1,4 @@
+import { EventEmitter } from "node:events";
 import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 
 type ReadyListener = (message: { readonly status?: string }) => void;
@@ -40,4 +41,21 @@ export async function failedInTransaction(client: TransactionClient, error: unkn
     () => false,
     (refusal: unknown) => valueAt(refusal, ["code"]) === "25P02",
   );
+}
+
+const watchedPools = new WeakSet<object>();
+
+/** For a pool whose `query` the program has replaced. It hides which connection ran a statement, so none can be discarded. */
+export function warnOfOpenTransactions(pool: object): void {
+  if (watchedPools.has(pool) || !(pool instanceof EventEmitter)) return;
+  watchedPools.add(pool);
+  pool.on("acquire", function check(client: TransactionClient) {
+    trackTransactions(client);
+    if (!succeededInTransaction(client) || valueAt(client, ["readyForQuery"]) !== true) return;
+    pool.off("acquire", check);
+    process.emitWarning(
+      `${LEFT_OPEN} Saves can be lost with it, because pool.query has been replaced. End each transaction, or give Rollcall its own pool.`,
+      { code: "ROLLCALL_POSTGRES" },
+    );
+  });
 }

@@ -340,6 +340,17 @@ export function describePostgresFaults(
     expect(warn.mock.calls).toEqual([[expect.stringContaining("max: 1"), expect.anything()]]);
   });
 
+  test("a pool with a replaced query warns of an open transaction", async () => {
+    const warn = spyOnWarnings();
+    const pool = newPool({ max: 2 });
+    pool.query = pool.query.bind(pool);
+    const { a, store } = await filled(pool);
+    await pool.query("BEGIN");
+    await store.save(A, a, 2, recordOf("second"));
+    await pool.query("ROLLBACK");
+    expect(warn.mock.calls).toEqual([[expect.stringContaining("has been replaced"), expect.anything()]]);
+  });
+
   test("a transaction whose COMMIT is under way is left alone", async () => {
     const warn = spyOnWarnings();
     const pool = newPool({ max: 2 });

@@ -1,29 +1,17 @@
 import type { GroupEvent } from "../../groups/types.ts";
 import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { TracingLogger } from "../../kernel/logging/logger.ts";
-import type { ByteBudget, MemoryLimit } from "../../kernel/memory/byte-budget.ts";
-import type { Random } from "../../kernel/random.ts";
-import type { GaugeReader } from "../../kernel/telemetry/gauges.ts";
 import type { TracePosition } from "../../kernel/telemetry/span-context.ts";
-import type { Clock } from "../../kernel/time/clock.ts";
-import type { ByteLimit } from "../../kernel/values/value-walk.ts";
-import type { Resolver } from "../../resolve/types.ts";
-import type { Callbacks } from "../../runtime/callbacks/callbacks.ts";
-import type { Failures } from "../../runtime/calls/caller-stacks.ts";
+import type { NodeCore } from "../../node/core.ts";
+import type { Scope, ScopeOptions } from "../../node/types.ts";
 import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
-import type { RunQueue } from "../../runtime/scheduling/run-queue.ts";
 import type { DiscardReason } from "../../runtime/telemetry/counts.ts";
-import type { OutgoingCalls } from "../../runtime/telemetry/metrics.ts";
-import type { Tracer } from "../../runtime/telemetry/tracer.ts";
 import type { Handler, Process, SpawnOptions, WaitingOptions } from "../../runtime/types.ts";
-import type { DrainDeadline } from "../../runtime/waiting/drain-deadline.ts";
-import type { RoundTrips } from "../../runtime/waiting/round-trips.ts";
 import type { ObjectCounts } from "./counts.ts";
 import type { ObjectMemory } from "./eviction/object-memory.ts";
 import type { ObjectMetrics } from "./metrics.ts";
 import type { ObjectId } from "./store.ts";
-import type { StoreLimits } from "./stores/client/queue.ts";
 
 /** A host of an object type, as advertised in the type's process group. */
 export interface HostView {
@@ -34,69 +22,13 @@ export interface HostView {
   readonly meta: unknown;
 }
 
-/** The registry of names that record which node owns each shard. */
-export interface ShardNames {
-  register(name: string, pid: Process, options: WaitingOptions & { readonly wait: true }): Promise<unknown>;
-  unregister(name: string, options: { readonly pid: Process }): Promise<boolean>;
-}
-
-/** The registry of strict names that record shard ownership for strict objects. */
-export interface ShardLeases {
-  register(
-    name: string,
-    pid: Process,
-    options: WaitingOptions & { readonly wait: true; readonly onLost: "notify"; readonly duringDrain: true },
-  ): Promise<ShardLease>;
-}
-
-export interface ShardLease {
-  readonly token: bigint;
-  readonly signal: AbortSignal;
-  isHeld(): boolean;
-  release(): Promise<void>;
-}
-
 export interface NodeChange {
   readonly kind: "up" | "down";
   readonly node: { readonly id: NodeId; readonly name: string };
 }
 
-/** The services of a node that the objects layer depends on. */
-export interface Cluster {
-  readonly id: NodeId;
-  readonly name: string;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Pick<TracingLogger, "warn">;
-  readonly counts: ObjectCounts;
-  readonly metrics: ObjectMetrics;
-  /** Counts this node's calls to objects. */
-  readonly outgoing: OutgoingCalls;
-  /** Undefined without the option `telemetry`. */
-  readonly tracer: Tracer | undefined;
-  readonly memory: ObjectMemory;
-  readonly messageLimit: ByteLimit;
-  readonly callMs: number;
-  readonly mailbox: number;
-  readonly storeLimits: StoreLimits;
-  readonly answerBytes: number;
-  readonly mailboxBytes: MemoryLimit;
-  readonly inboundBytes: ByteBudget;
-  readonly maxWatches: number;
-  /** Memory budget for this node's outgoing calls. */
-  readonly pending: ByteBudget;
-  readonly callbacks: Callbacks;
-  readonly failures: Failures;
-  readonly runQueue: RunQueue;
-  /** Counts a call that was refused because it would have been answered too late. */
-  onShed(type: string, trace: TracePosition | undefined): void;
-  readonly drainDeadline: DrainDeadline;
-  readonly roundTrips: RoundTrips;
-  spawn(handler: Handler, options: SpawnOptions): LocalProcess;
-  scope(
-    scope: string,
-    options: { readonly resolve: Resolver },
-  ): Promise<{ readonly names: ShardNames; readonly strictNames: ShardLeases }>;
+/** The membership of the cluster: its nodes, and the groups in which hosts advertise themselves. */
+export interface Members {
   join(group: string, process: Process, meta: unknown): void;
   update(group: string, process: Process, meta: unknown): void;
   leave(group: string, process: Process): void;
@@ -107,26 +39,34 @@ export interface Cluster {
   watch(group: string, changed: (event: GroupEvent) => void): () => void;
   /** Calls `onChange` when a node comes up or goes down. Returns a function that unsubscribes. */
   watchNodes(onChange: (change: NodeChange) => void): () => void;
+  hasOtherNodes(): boolean;
+  /** Resolves when every node has applied this node's writes so far. */
+  settled(): Promise<void>;
+}
+
+/** What all object types of one node share. */
+export interface Cluster {
+  readonly core: NodeCore;
+  readonly members: Members;
+  /** Rate-limited, because an unreachable store would otherwise log a line for each object and attempt. */
+  readonly log: Pick<TracingLogger, "warn">;
+  readonly counts: ObjectCounts;
+  readonly metrics: ObjectMetrics;
+  readonly memory: ObjectMemory;
+  /** Counts a call that was refused because it would have been answered too late. */
+  onShed(type: string, trace: TracePosition | undefined): void;
+  spawn(handler: Handler, options: SpawnOptions): LocalProcess;
+  scope(scope: string, options: ScopeOptions): Promise<Scope>;
   /** True if this node's process holds a name or a strict name, or is in a group. */
   hasEntriesOf(pid: Pid): boolean;
   /** True if the node is draining and user handlers, `onNotice` functions or singletons are still running. */
   isFinishingWork(): boolean;
   /** True while this node has a call to a service open. */
   callsService(): boolean;
-  /** True if this node is connected to the bus. */
-  isConnected(): boolean;
   /** True if lease servers are configured. */
   readonly hasLeases: boolean;
   /** True if a majority of the lease servers is reachable. */
   canLease(): boolean;
-  /** True if a call to the node would be sent. Otherwise the call is certain not to start. */
-  isUp(node: NodeId): boolean;
-  isSuspect(node: NodeId): boolean;
-  hasOtherNodes(): boolean;
-  /** How often this node has met another node that had declared it down. */
-  rejoins(): number;
-  /** How often this node has reconnected to the bus. */
-  reconnects(): number;
   call(pid: Pid, message: unknown, options: WaitingOptions, isLongPoll?: boolean): Promise<unknown>;
   /** Begins a call that carries a one-way message, or asks about one. It works while the node stops. @throws if it cannot be sent */
   callForSend(pid: Pid, message: unknown, timeoutMs: number): PendingCall;
@@ -145,8 +85,4 @@ export interface Cluster {
   hasSendBacklog(): boolean;
   /** True if some type that this node hosts has an `onStop`. */
   hasOnStop(): boolean;
-  /** Resolves when every node has applied this node's writes so far. */
-  settled(): Promise<void>;
-  /** Adds gauges to those of the node. */
-  exposeGauges(read: GaugeReader): void;
 }

@@ -8,13 +8,12 @@ import { Envelope, Value } from "../../kernel/values/value.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
-import { spawnProcess } from "../../node/core.ts";
-import type { Limits } from "../../node/options.ts";
+import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import { markNotStarted } from "../../runtime/calls/outcome.ts";
 import { FOR_SEND } from "../../runtime/calls/pending-calls.ts";
 import type { WaitingOptions } from "../../runtime/types.ts";
 import { longPoll } from "../methods/long-poll.ts";
-import type { Cluster, HostView } from "./cluster.ts";
+import type { Cluster, HostView, Members } from "./cluster.ts";
 import { ObjectCounts } from "./counts.ts";
 import { ObjectMemory } from "./eviction/object-memory.ts";
 import { hostMetaOf } from "./host-meta.ts";
@@ -38,63 +37,42 @@ export function openObjects(
   services: () => { readonly isFinishingWork: boolean; readonly hasOpenCalls: boolean },
 ): Objects {
   const { core, leases, log } = parts;
-  const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();
   const cluster: Cluster = {
-    id: node.id,
-    name: node.name,
-    clock,
-    random,
-    // Rate-limited, because an unreachable store would otherwise log a line for each object and attempt.
-    logger: log,
+    core,
+    members: membersOf(node, core),
+    log,
     counts,
-    ...{ metrics, outgoing: core.outgoing.object, tracer: core.tracer },
-    memory: new ObjectMemory(core.memory.objects, clock, counts),
-    messageLimit: message,
-    ...limitsOf(limits),
-    mailboxBytes: core.memory.mailbox,
-    inboundBytes: core.memory.inbound,
-    pending: core.memory.pending,
-    ...{ callbacks: core.callbacks, failures: core.failures, runQueue: core.runQueue },
+    metrics,
+    memory: new ObjectMemory(core.memory.objects, core.clock, counts),
     onShed: (type, trace) => {
       core.counts.messages.shedCalls += 1;
       log.warn({ object: type }, LOAD_SHED_WARNING, trace);
     },
-    drainDeadline: core.drainDeadline,
-    roundTrips: core.roundTrips,
     spawn: (handler, options) =>
       spawnProcess(core, {
-        ...checkSpawnOptions(handler, options, limits.mailbox),
+        ...checkSpawnOptions(handler, options, core.limits.mailbox),
         describe: "internal",
         hasMutableCalls: true,
       }),
     scope: (scope, options) => node.scope(scope, options),
-    ...membershipOf(node, parts),
-    hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
+    hasEntriesOf: (pid) => core.machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
     isFinishingWork: () =>
       core.drainDeadline.isSet &&
       (core.counts.singletons + core.counts.locks > 0 ||
         core.processes.hasUserWork ||
         services().isFinishingWork),
     callsService: () => services().hasOpenCalls,
-    isConnected: () => outbox.isFlowing,
     hasLeases: leases !== undefined,
     canLease: () => {
       const stats = leases?.stats();
       return stats !== undefined && stats.reached >= stats.needed;
     },
-    hasOtherNodes: () => machine.nodes().length > 1,
-    rejoins: () => machine.rejoins,
-    reconnects: () => core.counts.reconnects,
-    isUp: (id) => id === node.id || machine.isUp(id),
     call: (pid, question, options, isLongPoll) => callHost(parts, pid, question, options, isLongPoll),
     ...sendingOf(parts),
     hasOpenSends: () => objects.sends.size > 0,
     hasSendBacklog: () => objects.hasSendBacklog,
     hasOnStop: () => objects.hasOnStop,
-    isSuspect: (id) => machine.isSuspect(id),
-    settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
-    exposeGauges: (read) => exposeGauges(core, read),
   };
   const objects: Objects = new Objects(cluster);
   core.calls.finishSends = (timeoutMs) => objects.finishSends(timeoutMs);
@@ -163,10 +141,7 @@ function sendingOf({
   };
 }
 
-function membershipOf(
-  node: ClusterNode,
-  { core: { machine } }: NodeParts,
-): Pick<Cluster, "join" | "update" | "leave" | "groups" | "hosts" | "watch" | "watchNodes"> {
+function membersOf(node: ClusterNode, { machine, roundTrips }: NodeCore): Members {
   return {
     join: (group, process, meta) => node.groups.join(group, process, { meta }),
     update: (group, process, meta) => node.groups.update(group, process, () => meta),
@@ -181,12 +156,9 @@ function membershipOf(
         (event) =>
           (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
       ),
+    hasOtherNodes: () => machine.nodes().length > 1,
+    settled: () => node.settled({ timeoutMs: roundTrips.waitMs(SETTLE_TIMEOUT) }),
   };
-}
-
-function limitsOf(limits: Limits) {
-  const { answerBytes, callMs, mailbox, objectWatches: maxWatches } = limits;
-  return { answerBytes, callMs, mailbox, maxWatches, storeLimits: limits };
 }
 
 /** Calls `onEvent` for each event, until the node stops or the returned function is called. */

@@ -117,8 +117,8 @@ export const CHANNELS: readonly Mutant[] = [
     [INVARIANT_NO_LEAKS_AFTER_DISCONNECT],
     30,
     LOOP,
-    "if (request?.isWaiting === true)\n",
-    "if (id === undefined)\n",
+    "if (request?.isWaiting !== true) return;",
+    "if (id !== undefined) return;",
   ),
   defineMutant(
     "a call is answered before the refresh",

@@ -14,8 +14,8 @@ export const SENDS: readonly Mutant[] = [
     edits: [
       {
         file: "src/features/objects/objects.ts",
-        find: "hasRoom ? FOREVER_MS : cluster.callMs",
-        replace: "cluster.callMs",
+        find: "hasRoom ? FOREVER_MS : cluster.core.limits.callMs",
+        replace: "cluster.core.limits.callMs",
       },
     ],
     detectedBy: [

@@ -29,13 +29,13 @@ export class UnhostedTypes {
   }
 
   get #nowMs(): number {
-    return monotonicNow(this.#cluster.clock);
+    return monotonicNow(this.#cluster.core.clock);
   }
 
   #scheduleRefresh(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    this.#cluster.clock.after(REFRESH_MS, () => {
+    this.#cluster.core.clock.after(REFRESH_MS, () => {
       this.#isScheduled = false;
       this.#refresh();
     });
@@ -63,7 +63,7 @@ export class UnhostedTypes {
       this.#process = undefined;
     } else if (this.#process === undefined) {
       this.#process = this.#cluster.spawn(() => undefined, {});
-      this.#cluster.join(UNHOSTED_GROUP, this.#process, types);
-    } else this.#cluster.update(UNHOSTED_GROUP, this.#process, types);
+      this.#cluster.members.join(UNHOSTED_GROUP, this.#process, types);
+    } else this.#cluster.members.update(UNHOSTED_GROUP, this.#process, types);
   }
 }

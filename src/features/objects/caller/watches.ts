@@ -70,8 +70,9 @@ export class Watches {
 
   #startLoop(name: string, target: WatchTarget): { loop: WatchLoop; watchers: Set<Watcher> } {
     const cluster = this.#cluster;
-    if (this.#shared.size >= cluster.maxWatches)
-      throw new LimitExceededError("objectWatches", cluster.maxWatches, "Too many objects are being watched");
+    const { objectWatches } = cluster.core.limits;
+    if (this.#shared.size >= objectWatches)
+      throw new LimitExceededError("objectWatches", objectWatches, "Too many objects are being watched");
     const watchers = new Set<Watcher>();
     const onChange = (): void => {
       // A refused loop has ended, so a later watch needs a new one.
@@ -79,7 +80,7 @@ export class Watches {
       for (const watcher of watchers) watcher.onChange();
     };
     this.#opened += 1;
-    const id = `${cluster.id} ${this.#opened}`;
+    const id = `${cluster.core.self} ${this.#opened}`;
     const ownerOf = (shard: number): Pid | undefined => this.#ownerOf(target.type, shard);
     const loop = new WatchLoop({ cluster, id, ownerOf, onChange }, target);
     this.#byObject.add(JSON.stringify([target.type, target.key]), loop);
@@ -96,7 +97,7 @@ export class Watches {
   }
 
   #checkLater(): void {
-    this.#cancelCheck ??= backgroundOf(this.#cluster.clock).after(CHECK_MS, () => {
+    this.#cancelCheck ??= backgroundOf(this.#cluster.core.clock).after(CHECK_MS, () => {
       this.#cancelCheck = undefined;
       this.#checkLater();
       for (const { loop } of this.#shared.values()) loop.check();

@@ -44,7 +44,7 @@ export class IdleSweeper {
       this.#sweep(idleMs);
       if (this.#table.size > 0 || !this.#table.handed.isEmpty) this.start();
     };
-    this.#cancel = this.#host.cluster.clock.after(
+    this.#cancel = this.#host.cluster.core.clock.after(
       Math.max(10, everyMs),
       sweep,
       () => this.#oldestUseMs() + idleMs,
@@ -64,7 +64,7 @@ export class IdleSweeper {
 
   #sweep(idleMs: number): void {
     const host = this.#host;
-    const beforeMs = monotonicNow(host.cluster.clock) - idleMs;
+    const beforeMs = monotonicNow(host.cluster.core.clock) - idleMs;
     for (let shard = this.#offset; shard < SHARDS; shard += SWEEPS)
       for (const activation of this.#table.activationsIn(shard)) {
         if (activation.usedAtMs > beforeMs || !this.#mayStop(activation)) continue;
@@ -94,6 +94,6 @@ export class IdleSweeper {
     const { cluster, store, type } = this.#host;
     if (store !== undefined || this.#hasWarned) return;
     this.#hasWarned = true;
-    cluster.logger.warn({ object: type, idleMs }, STATE_DROPPED);
+    cluster.log.warn({ object: type, idleMs }, STATE_DROPPED);
   }
 }

@@ -27,6 +27,6 @@ export function mergeState(
     self.state = checkReturned("merge", await merge(mine, Value.fromBytes(theirs.state).mutableCopy()), mine);
   };
   const fail = (error: unknown): void =>
-    host.cluster.logger.warn({ object: type, key, error: messageOf(error) }, NOT_MERGED);
+    host.cluster.log.warn({ object: type, key, error: messageOf(error) }, NOT_MERGED);
   activation.add(hookTurn("merge", { run, fail }));
 }

@@ -110,15 +110,15 @@ export class ReceivedSends {
   #release(send: ReceivedSend, queueId: number): void {
     if (send.list?.size === 1) this.#queues.delete(queueId);
     send.list?.remove(send);
-    if (send.isMarked) this.progressAtMs = monotonicNow(this.#cluster.clock);
+    if (send.isMarked) this.progressAtMs = monotonicNow(this.#cluster.core.clock);
   }
 
   /** Reports what the sender would, if it is gone. */
   #reportRefusal({ context, isAdopted, key }: ReceivedSend, [kind, detail]: HostReply): void {
     const cluster = this.#cluster;
-    const sender = callerOf(context)?.node ?? cluster.id;
+    const sender = callerOf(context)?.node ?? cluster.core.self;
     // A sender that has cancelled its message has reported it too.
-    if (isAdopted ? kind === NOT_OWNER : cluster.isUp(sender) || !context.isAwaited()) return;
+    if (isAdopted ? kind === NOT_OWNER : cluster.core.machine.isUp(sender) || !context.isAwaited()) return;
     const to = { type: this.#type, key };
     // A stopping node closes its requests early. Queues then refuse them as if they had timed out.
     const isCutShort = !context.isAwaited() && context.remainingMs?.() !== 0;

@@ -27,7 +27,7 @@ export function replacementFor(
   }
   // Not an error, because one database can have two addresses, and a minifier can give one class two names.
   if (store !== undefined && host.store !== undefined && !isSameLocation(store, host.store.store))
-    host.cluster.logger.warn({ object: host.type }, STORE_KEPT);
+    host.cluster.log.warn({ object: host.type }, STORE_KEPT);
   return Object.create(definition, { together: { value: host.definition.together } });
 }
 

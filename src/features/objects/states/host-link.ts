@@ -79,7 +79,7 @@ export class HostLink {
   ): Promise<unknown> {
     const { signal, timeoutMs } = limits;
     const checkLosses = this.#lossChecks.get(limits);
-    const { clock } = this.#cluster;
+    const { clock } = this.#cluster.core;
     const bytes = pack(request);
     const leftMs = countdown(clock, timeoutMs);
     const call = (pid: Pid, message: HostRequest): Promise<unknown> =>
@@ -143,13 +143,13 @@ export class HostLink {
   }
 
   get #hosts(): readonly HostView[] {
-    return this.#cluster.hosts(groupOf(this.#type));
+    return this.#cluster.members.hosts(groupOf(this.#type));
   }
 
   /** The hosts that can be asked to read from the store, in the same order on all nodes. */
   get #readers(): Pid[] {
     const usable = this.#hosts.filter(
-      (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
+      (host) => stateVersionOf(host) !== undefined && this.#cluster.core.machine.isUp(host.node),
     );
     const working = usable.filter((host) => hostMetaOf(host)?.awaitsStore !== true);
     return (working.length > 0 ? working : usable).map(({ pid }) => pid).sort();
@@ -170,9 +170,9 @@ export class HostLink {
   }
 
   async #exchange(bytes: Uint8Array, call: (message: HostRequest) => Promise<unknown>): Promise<StateReply> {
-    const { random } = this.#cluster;
+    const { random } = this.#cluster.core;
     const id = `${random.u32()}.${random.u32()}`;
-    const size = chunkBytesOf(this.#cluster);
+    const size = chunkBytesOf(this.#cluster.core);
     let answer: readonly unknown[] = [];
     for (let offset = 0; offset < bytes.length; offset += size) {
       const chunk = bytes.subarray(offset, offset + size);

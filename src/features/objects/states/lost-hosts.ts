@@ -58,7 +58,7 @@ export class LostHosts {
     this.#type = type;
     let known = this.#hosts;
     this.#isWitness = this.#mustWitness(known);
-    this.unwatch = cluster.watch(groupOf(type), (event) => {
+    this.unwatch = cluster.members.watch(groupOf(type), (event) => {
       const hosts = this.#hosts;
       const lose = (host: Pick<HostView, "meta" | "pid">): void =>
         this.#record(host.pid, hostMetaOf(host)?.hasServed !== false);
@@ -83,7 +83,7 @@ export class LostHosts {
   }
 
   get mark(): HostsMark {
-    return { node: this.#cluster.id, losses: this.#losses, hosts: this.#holders };
+    return { node: this.#cluster.core.self, losses: this.#losses, hosts: this.#holders };
   }
 
   /**
@@ -92,7 +92,7 @@ export class LostHosts {
    * @throws NodeDownError if the mark is another node's, and one of its hosts is gone, and no witness of a handover is left
    */
   checkSince(mark: HostsMark | undefined): () => void {
-    const isOwn = mark?.node === this.#cluster.id;
+    const isOwn = mark?.node === this.#cluster.core.self;
     // This node may not have watched since the mark, but its hosts have.
     const marked = mark === undefined || isOwn ? [] : [...mark.hosts];
     const holders = this.#holders;
@@ -109,7 +109,7 @@ export class LostHosts {
   }
 
   get #hosts(): readonly HostView[] {
-    return this.#cluster.hosts(groupOf(this.#type));
+    return this.#cluster.members.hosts(groupOf(this.#type));
   }
 
   /** The hosts, without those that have dropped their states and are about to leave. */

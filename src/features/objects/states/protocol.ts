@@ -1,5 +1,6 @@
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
-import type { Cluster, HostView } from "../cluster.ts";
+import type { NodeCore } from "../../../node/core.ts";
+import type { HostView } from "../cluster.ts";
 import type { Key, KeyQuery, ObjectRecord } from "../store.ts";
 
 /** A request about states. It and its reply travel as MessagePack, in chunks of `STATES` messages. */
@@ -32,8 +33,8 @@ export type StateReply =
 /** Well below the 1 MiB that NATS allows by default, so that calls and heartbeats pass between the chunks. */
 const CHUNK_BYTES = 131_072;
 
-export function chunkBytesOf({ messageLimit }: Pick<Cluster, "messageLimit">): number {
-  return Math.min(CHUNK_BYTES, messageLimit.bytes);
+export function chunkBytesOf({ message }: Pick<NodeCore, "message">): number {
+  return Math.min(CHUNK_BYTES, message.bytes);
 }
 
 /** Returns the `version` of a host's definition. Undefined for a host of an earlier release, which has no requests about states. */

@@ -3,6 +3,7 @@ import { quote } from "../../../kernel/errors/quote.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { monotonicNow } from "../../../kernel/time/clock.ts";
 import { checkWholeNumber } from "../../../kernel/validation/options.ts";
+import type { NodeCore } from "../../../node/core.ts";
 import type { WaitingOptions } from "../../../runtime/types.ts";
 import {
   checkFunction,
@@ -57,17 +58,19 @@ const OPTIONS = {
 /** Implements `node.states()`. */
 export class TypeStates implements States {
   readonly #cluster: Cluster;
+  readonly #core: NodeCore;
   readonly #type: string;
   readonly #link: HostLink;
 
   constructor(cluster: Cluster, type: string, ownerOf: (shard: number) => Pid | undefined) {
     this.#cluster = cluster;
+    this.#core = cluster.core;
     this.#type = type;
     this.#link = new HostLink(cluster, type, ownerOf);
   }
 
   list(options?: StateListOptions): Promise<KeyPage> {
-    return this.#cluster.failures.follow(options, () => {
+    return this.#core.failures.follow(options, () => {
       const limits = limitsOf("list", options);
       const { after, limit = PAGE_KEYS.byDefault, prefix } = options ?? {};
       checkWholeNumber("limit", limit, PAGE_KEYS.max);
@@ -81,7 +84,7 @@ export class TypeStates implements States {
       const limits = limitsOf("get", options);
       return this.#read(checkKey(key), this.#link.describe(false).isStored, limits);
     };
-    return this.#cluster.failures.follow(options, begin, (record) => record && savedStateOf(key, record));
+    return this.#core.failures.follow(options, begin, (record) => record && savedStateOf(key, record));
   }
 
   delete(key: Key, options?: WaitingOptions): Promise<boolean> {
@@ -91,16 +94,16 @@ export class TypeStates implements States {
       this.#link.describe(false);
       return this.#change(key, undefined, true, limits);
     };
-    return this.#cluster.failures.follow(options, begin, (result) => result === "changed");
+    return this.#core.failures.follow(options, begin, (result) => result === "changed");
   }
 
   async *export(options?: StateExportOptions): AsyncGenerator<string, void, undefined> {
     const limits = limitsOf("export", options);
     const prefix = checkPrefix(options?.prefix);
     const { isStored } = this.#link.describe(false);
-    const pace = { clock: this.#cluster.clock, signal: limits.signal };
+    const pace = { clock: this.#core.clock, signal: limits.signal };
     const format = (key: Key, record: ObjectRecord) => runSteps(formatLine(this.#type, key, record), pace);
-    const site = this.#cluster.failures.capture();
+    const site = this.#core.failures.capture();
     try {
       if (options?.key === undefined)
         return yield* exportLines({
@@ -113,12 +116,12 @@ export class TypeStates implements States {
       const record = await this.#read(checkKey(options.key), isStored, limits);
       if (record !== undefined) yield await format(options.key, record);
     } catch (error) {
-      throw this.#cluster.failures.explain(error, site, limits);
+      throw this.#core.failures.explain(error, site, limits);
     }
   }
 
   import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
-    return this.#cluster.failures.follow(options, () => this.#import(lines, options));
+    return this.#core.failures.follow(options, () => this.#import(lines, options));
   }
 
   async #import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
@@ -137,12 +140,12 @@ export class TypeStates implements States {
       type: this.#type,
       anyType,
       inputBytes,
-      clock: this.#cluster.clock,
+      clock: this.#core.clock,
       signal: limits.signal,
       onProgress: checkFunction(onProgress, "onProgress", "a function"),
       save: (key, record) => this.#change(key, record, overwrite, limits),
     });
-    if (isEmptyImport(result)) this.#cluster.logger.warn({ type: this.#type }, EMPTY_INPUT);
+    if (isEmptyImport(result)) this.#cluster.log.warn({ type: this.#type }, EMPTY_INPUT);
     return result;
   }
 
@@ -151,7 +154,7 @@ export class TypeStates implements States {
     isStored: boolean,
     limits: RequestLimits,
   ): Promise<KeyPage> {
-    const { clock } = this.#cluster;
+    const { clock } = this.#core;
     const endsAtMs = monotonicNow(clock) + FILL_MS;
     const shards = isStored ? 1 : SHARDS;
     const operation = `Listing the states of ${quote(this.#type)}`;

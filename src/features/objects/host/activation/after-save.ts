@@ -62,7 +62,7 @@ export function answerIfRepeated(owner: Owner, turn: Turn, host: ActivationHost<
   if (known === undefined) return false;
   const [, bytes, isDropped] = known;
   if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
-  else if (isDropped === true) turn.fail(droppedAnswerError(host.cluster.answerBytes), true);
+  else if (isDropped === true) turn.fail(droppedAnswerError(host.cluster.core.limits.answerBytes), true);
   else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
   else answerWhenSaved(owner, turn, Value.fromBytes(bytes));
   return true;

@@ -80,7 +80,7 @@ export class Loader {
     token: bigint | undefined,
     { isAwaited, onFailed, onFull, reserve, span, start = this.#plainStart(id, isAwaited) }: LoadCallbacks,
   ): Promise<Claimed | undefined> {
-    const { clock, logger, memory } = this.#cluster;
+    const { core, log, memory } = this.#cluster;
     const client = this.#client;
     const text = textOfKey(id.key);
     const late = new LateReply<Claimed | "superseded">();
@@ -129,8 +129,8 @@ export class Loader {
       late.expect(result, () => sent === tries);
       onFailed(result.failure);
       const { key, type } = id;
-      logger.warn({ object: type, key, error: messageOf(result.failure) }, NOT_LOADED, span);
-      await late.pause(clock, client.backoffMs(RETRY_MS, failures));
+      log.warn({ object: type, key, error: messageOf(result.failure) }, NOT_LOADED, span);
+      await late.pause(core.clock, client.backoffMs(RETRY_MS, failures));
       failures += 1;
     }
     return undefined;

@@ -1,7 +1,7 @@
 import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
-import type { Clock } from "../../../../kernel/time/clock.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
 import type { Value } from "../../../../kernel/values/value.ts";
+import type { NodeCore } from "../../../../node/core.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import {
@@ -24,7 +24,7 @@ const NOT_DECODED: unique symbol = Symbol("not decoded");
 
 interface StateHost {
   readonly definition: AnyDefinition;
-  readonly cluster: { readonly answerBytes: number; readonly clock: Clock };
+  readonly cluster: { readonly core: NodeCore };
 }
 
 /** The state that reads see while `record` is the last saved record. */
@@ -149,7 +149,7 @@ export class ObjectState {
   answerTo(id: string, firstSentMs: number | undefined): RememberedCall | undefined {
     const known = findAnswer(this.#answers, id);
     if (known !== undefined || firstSentMs === undefined) return known;
-    const { wallMs } = this.#host.cluster.clock.now();
+    const { wallMs } = this.#host.cluster.core.clock.now();
     return mayBeForgotten(this.#answers, firstSentMs, wallMs) ? [id, STARTED_MARKER] : undefined;
   }
 
@@ -244,7 +244,7 @@ export class ObjectState {
     const isOnlyRead = (): boolean =>
       this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
     const compare = async (): Promise<void> => {
-      const fresh = await inEmptyContext(() => this.definition.state(key), this.#host.cluster.clock);
+      const fresh = await inEmptyContext(() => this.definition.state(key), this.#host.cluster.core.clock);
       const stored = applySchema(this.definition, encodeState(fresh));
       if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
         this.#saver.change(undefined);
@@ -261,13 +261,13 @@ export class ObjectState {
   }
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
-    const { cluster } = this.#host;
+    const { clock, limits } = this.#host.cluster.core;
     let answers = this.#answers;
     if (answer !== undefined || answers !== undefined) {
-      const { wallMs } = cluster.clock.now();
+      const { wallMs } = clock.now();
       for (const id of unknownIds(answers, this.failedIds ?? []))
-        answers = withAnswer(answers, [id, STARTED_MARKER], undefined, cluster.answerBytes, wallMs);
-      answers = withAnswer(answers, answer, this.argumentsDigest, cluster.answerBytes, wallMs);
+        answers = withAnswer(answers, [id, STARTED_MARKER], undefined, limits.answerBytes, wallMs);
+      answers = withAnswer(answers, answer, this.argumentsDigest, limits.answerBytes, wallMs);
     }
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.

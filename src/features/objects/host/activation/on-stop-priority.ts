@@ -1,8 +1,8 @@
 import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import { monotonicNow } from "../../../../kernel/time/clock.ts";
+import type { NodeCore } from "../../../../node/core.ts";
 import type { BlockedCall } from "../../../../runtime/callbacks/callbacks.ts";
 import { LEAVING_WAIT_MS } from "../../../../runtime/waiting/stop-times.ts";
-import type { Cluster } from "../../cluster.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 import type { TurnQueue } from "../../turn-queue.ts";
 
@@ -26,14 +26,14 @@ interface Moves {
  * A hook's send moves only in the second case. 0.5.0 dropped sends in both, so programs that lost nothing there keep their order.
  */
 export class OnStopPriority {
-  readonly #cluster: Cluster;
+  readonly #core: NodeCore;
   readonly #turns: TurnQueue;
   /** Describe the hooks' messages that may yet move ahead. They save scans of the queue, which the messages may have left. */
   #arrivedAtMs = Number.POSITIVE_INFINITY;
   #hasCall = false;
 
-  constructor(cluster: Cluster, turns: TurnQueue) {
-    this.#cluster = cluster;
+  constructor(core: NodeCore, turns: TurnQueue) {
+    this.#core = core;
     this.#turns = turns;
   }
 
@@ -48,7 +48,7 @@ export class OnStopPriority {
     const turns = this.#turns;
     const { first } = turns;
     if (first?.isSend !== true) return;
-    const nowMs = monotonicNow(this.#cluster.clock);
+    const nowMs = monotonicNow(this.#core.clock);
     const isUrgent = (): boolean => staysForBacklog && nowMs >= this.#arrivedAtMs + LEAVING_WAIT_MS;
     const isDue = (): boolean => isUrgent() || (this.#hasCall && this.#isOverdue(first, nowMs));
     if (!isDue()) return;
@@ -81,7 +81,7 @@ export class OnStopPriority {
   }
 
   #isOverdue({ caller, overdueAtMs = Number.POSITIVE_INFINITY }: Turn, nowMs: number): boolean {
-    return nowMs >= overdueAtMs || !this.#cluster.isUp(caller?.node ?? this.#cluster.id);
+    return nowMs >= overdueAtMs || !this.#core.machine.isUp(caller?.node ?? this.#core.self);
   }
 }
 

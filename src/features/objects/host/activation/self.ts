@@ -1,10 +1,10 @@
 import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
 import { printAs } from "../../../../kernel/logging/custom-inspect.ts";
+import type { NodeCore } from "../../../../node/core.ts";
 import type { CallbackSite } from "../../../../runtime/callbacks/callbacks.ts";
 import { OnStopContext } from "../../../../runtime/callbacks/on-stop-context.ts";
 import { setStack } from "../../../../runtime/calls/caller-stacks.ts";
-import type { Cluster } from "../../cluster.ts";
 import type { Key } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
@@ -28,15 +28,15 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   readonly #activation: Activation;
-  readonly #cluster: Cluster;
+  readonly #core: NodeCore;
   /** Callbacks registered with `self.after`. They run once the call's changes are saved. */
   readonly effects: ((state: never) => unknown)[] = [];
   #isClosed = false;
   #context: OnStopContext | undefined;
 
-  constructor(activation: Activation, cluster: Cluster) {
+  constructor(activation: Activation, core: NodeCore) {
     this.#activation = activation;
-    this.#cluster = cluster;
+    this.#core = core;
   }
 
   get state(): unknown {
@@ -64,7 +64,7 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   get nowMs(): number {
-    return this.#cluster.clock.now().wallMs;
+    return this.#core.clock.now().wallMs;
   }
 
   get alarmMs(): number | undefined {
@@ -100,7 +100,7 @@ export class ObjectSelf implements Self<unknown> {
 
   get save(): () => Promise<void> {
     return () => {
-      const site = this.#cluster.failures.capture();
+      const site = this.#core.failures.capture();
       const saved = (async () => this.#requireOpen("save").save())();
       // If the call does not await it, the call's own answer reports the failure.
       saved.catch((error) => site && error instanceof NotSavedError && setStack(error, site));

@@ -9,8 +9,9 @@ import { OnStopPriority } from "./on-stop-priority.ts";
 import { SEND_BACKLOG } from "./warnings.ts";
 
 /** Sends do not expire, so those that wait for long must leave memory for other objects. Returns a refusal if they would not. */
-export function refusalOfLateSends({ inboundBytes }: Cluster): HostReply | undefined {
-  return inboundBytes.hasRoom(0, 1 / 2) ? undefined : [FULL, "inboundBytes", inboundBytes.bytes];
+export function refusalOfLateSends({ core }: Cluster): HostReply | undefined {
+  const { inbound } = core.memory;
+  return inbound.hasRoom(0, 1 / 2) ? undefined : [FULL, "inboundBytes", inbound.bytes];
 }
 
 /** Returns the refusal for a call that cannot finish before its timeout. */
@@ -29,22 +30,23 @@ interface QueueOwner {
 /** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
 export function refusalOf(call: Turn, owner: QueueOwner, cluster: Cluster): HostReply | undefined {
   const saving = owner.saver.waiting;
-  if (!owner.isQuiet || saving >= cluster.mailbox) owner.backlog ??= new TurnBacklog(cluster, owner);
+  if (!owner.isQuiet || saving >= cluster.core.limits.mailbox)
+    owner.backlog ??= new TurnBacklog(cluster, owner);
   return owner.backlog?.refusalOf(call, saving);
 }
 
 /** Removes and returns the first entry of a non-empty queue. Undefined if that entry is refused or its caller has given up. */
 export function nextTurn(
   { backlog, turns }: QueueOwner,
-  { runQueue }: Cluster,
+  { core }: Cluster,
   staysForBacklog = false,
 ): Turn | undefined {
   backlog?.onStopPriority?.reorder(staysForBacklog);
   const turn = turns.shift() as Turn;
   const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
   if (turn.caller === undefined) return mayBegin ? turn : undefined;
-  if (mayBegin && runQueue.mayBegin(turn.caller)) return turn;
-  runQueue.skipped(turn.caller);
+  if (mayBegin && core.runQueue.mayBegin(turn.caller)) return turn;
+  core.runQueue.skipped(turn.caller);
   turn.refuse(timeoutRefusal(turn));
   return undefined;
 }
@@ -62,7 +64,7 @@ export class TurnBacklog {
 
   constructor(cluster: Cluster, owner: QueueOwner) {
     this.#cluster = cluster;
-    this.#now = () => monotonicNow(cluster.clock);
+    this.#now = () => monotonicNow(cluster.core.clock);
     this.#turns = owner.turns;
     this.#owner = owner;
     this.#sweepLater();
@@ -83,7 +85,7 @@ export class TurnBacklog {
     // The shedder's estimate does not hold for a call that can overtake sends.
     const mayOvertake = isForOnStop(turn) && turns.some(({ isSend }) => isSend);
     if (mayOvertake) {
-      this.onStopPriority ??= new OnStopPriority(this.#cluster, turns);
+      this.onStopPriority ??= new OnStopPriority(this.#cluster.core, turns);
       this.onStopPriority.add(turn);
     } else if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
       return timeoutRefusal(turn);
@@ -103,11 +105,11 @@ export class TurnBacklog {
   }
 
   #limitReached({ bytes = 0, renewalMs }: Turn, saving: number): HostReply | undefined {
-    const { mailbox, mailboxBytes } = this.#cluster;
+    const { limits, memory } = this.#cluster.core;
     const turns = this.#turns;
-    if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
-    if (turns.bytes > 0 && !mailboxBytes.allows(turns.bytes + bytes))
-      return [FULL, "mailboxBytes", mailboxBytes.bytes];
+    if (turns.length + saving >= limits.mailbox) return [FULL, "mailbox", limits.mailbox];
+    if (turns.bytes > 0 && !memory.mailbox.allows(turns.bytes + bytes))
+      return [FULL, "mailboxBytes", memory.mailbox.bytes];
     if (renewalMs === undefined) return undefined;
     const waitedMs = this.#waitedMs(turns.find(({ caller }) => caller !== undefined));
     return waitedMs > renewalMs ? refusalOfLateSends(this.#cluster) : undefined;
@@ -122,7 +124,7 @@ export class TurnBacklog {
   #warnOfLateSends(): void {
     const turns = this.#turns;
     const waitedMs = Math.floor(this.#waitedMs(turns.find(({ isSend }) => isSend)));
-    if (waitedMs < this.#cluster.callMs) return;
+    if (waitedMs < this.#cluster.core.limits.callMs) return;
     // A burst that has ended and delays no call is harmless.
     if (!this.#isUsed && !turns.some(({ caller, isSend }) => !isSend && caller !== undefined)) return;
     this.#owner.warn(SEND_BACKLOG, `The oldest has waited ${waitedMs} ms in a queue of ${turns.length}.`);
@@ -139,7 +141,7 @@ export class TurnBacklog {
     const nowMs = this.#now();
     for (const turn of this.#turns.takeAll()) {
       if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) {
-        this.#cluster.runQueue.skipped(turn.caller);
+        this.#cluster.core.runQueue.skipped(turn.caller);
         turn.refuse(timeoutRefusal(turn));
       } else this.#turns.push(turn);
     }
@@ -159,6 +161,8 @@ export class TurnBacklog {
       else this.#owner.backlog = undefined;
       this.#isUsed = false;
     };
-    this.#cluster.clock.after(SWEEP_MS, sweep, () => (this.#turns.length > 0 ? Number.POSITIVE_INFINITY : 0));
+    this.#cluster.core.clock.after(SWEEP_MS, sweep, () =>
+      this.#turns.length > 0 ? Number.POSITIVE_INFINITY : 0,
+    );
   }
 }

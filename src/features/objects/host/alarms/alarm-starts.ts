@@ -86,8 +86,8 @@ export class AlarmStarts {
 
   /** Starts an evicted object shortly before its alarm. Until then, a search that finds the alarm does not start it. */
   startBefore(id: ObjectId, alarmMs: number): void {
-    const { clock, memory } = this.#cluster;
-    const cancel = clock.after(Math.max(0, alarmMs - WAKE_AHEAD_MS - clock.now().wallMs), () => {
+    const { core, memory } = this.#cluster;
+    const cancel = core.clock.after(Math.max(0, alarmMs - WAKE_AHEAD_MS - core.clock.now().wallMs), () => {
       this.cancelTimer(id);
       this.start(id);
     });
@@ -133,7 +133,7 @@ export class AlarmStarts {
     const { key, type } = id;
     if (answer[0] === NOT_STARTED || answer[0] === FULL) {
       const error = answer[0] === FULL ? `${answer[1]} (${answer[2]}) is reached.` : messageOf(answer[1]);
-      this.#cluster.logger.warn({ object: type, key, error }, FAILED);
+      this.#cluster.log.warn({ object: type, key, error }, FAILED);
     }
     const text = textOfKey(key);
     if (this.#retries.has(text) || this.#retries.size >= MAX_RETRIES) return;
@@ -141,6 +141,6 @@ export class AlarmStarts {
       this.#retries.delete(text);
       this.start(id, failures + 1);
     };
-    this.#retries.set(text, this.#cluster.clock.after(exponentialBackoff(RETRY_MS, failures), retry));
+    this.#retries.set(text, this.#cluster.core.clock.after(exponentialBackoff(RETRY_MS, failures), retry));
   }
 }

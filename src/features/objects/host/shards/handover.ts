@@ -80,9 +80,9 @@ export class Handover {
   /** Called when the host has exited. Warns if a drain has left states behind. */
   reportUnsent(): void {
     const { cluster, settings, table } = this.#options;
-    if (!cluster.drainDeadline.isSet || settings.store !== undefined) return;
+    if (!cluster.core.drainDeadline.isSet || settings.store !== undefined) return;
     const objects = table.size + table.handed.size + this.#unconfirmed;
-    if (objects > 0) cluster.logger.warn({ object: settings.type, objects }, UNSENT);
+    if (objects > 0) cluster.log.warn({ object: settings.type, objects }, UNSENT);
   }
 
   /** Called when this node has released the shard's name, and may register it again. */
@@ -117,7 +117,7 @@ export class Handover {
         table.receiveState(id, isViewed(record) ? asViewed(ownCopy(record)) : ownCopy(record));
         if (record.alarmMs !== undefined) table.wake(id);
       }
-      if (dropped > 0) cluster.logger.warn({ object: settings.type, objects: dropped }, NO_ROOM);
+      if (dropped > 0) cluster.log.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
     if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
   }
@@ -138,14 +138,14 @@ export class Handover {
     }
     if (to === undefined || to === pid) return;
     this.#unconfirmed += records.length;
-    for (const part of batchesOf(records, cluster.messageLimit.bytes / 2)) {
+    for (const part of batchesOf(records, cluster.core.message.bytes / 2)) {
       const question: HostRequest = [HANDOVER, shard, part];
       try {
         await this.#send(to, question);
       } catch (error) {
         // `reportUnsent` counts these states in one warning.
-        if (error instanceof BusClosedError && cluster.drainDeadline.isSet) return;
-        cluster.logger.warn({ object: settings.type, objects: part.length, error: messageOf(error) }, LOST);
+        if (error instanceof BusClosedError && cluster.core.drainDeadline.isSet) return;
+        cluster.log.warn({ object: settings.type, objects: part.length, error: messageOf(error) }, LOST);
       }
       this.#unconfirmed -= part.length;
     }
@@ -154,14 +154,15 @@ export class Handover {
   /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
   async #send(to: Pid, question: HostRequest): Promise<void> {
     const { cluster, ownership } = this.#options;
-    for (let leftMs = Math.min(cluster.callMs * ownership.moveScale, MAX_TIMER_MS); ; leftMs -= RETRY_MS) {
+    const { callMs } = cluster.core.limits;
+    for (let leftMs = Math.min(callMs * ownership.moveScale, MAX_TIMER_MS); ; leftMs -= RETRY_MS) {
       try {
         await cluster.call(to, question, { timeoutMs: leftMs });
         return;
       } catch (error) {
         const isOverload = error instanceof LimitExceededError && OVERLOAD_LIMITS.has(error.limit);
         if (!isOverload || leftMs <= RETRY_MS) throw error;
-        await pause(cluster.clock, RETRY_MS);
+        await pause(cluster.core.clock, RETRY_MS);
       }
     }
   }

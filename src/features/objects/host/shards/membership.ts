@@ -75,7 +75,7 @@ export class HostMembership {
       this.#publish();
     };
     const peers = {
-      hasPeer: () => cluster.hosts(this.#group).some(({ pid }) => pid !== process.pid),
+      hasPeer: () => cluster.members.hosts(this.#group).some(({ pid }) => pid !== process.pid),
       hasWorkingPeer: () => this.#hasWorkingPeer,
       peerTakesKey: () => this.#ablePeers.some(({ takesProbeKey }) => takesProbeKey),
     };
@@ -129,7 +129,7 @@ export class HostMembership {
       });
       void this.#process.exited.then(this.#lostHosts.unwatch);
     }
-    this.#host.cluster.join(this.#group, this.#process, this.#meta());
+    this.#host.cluster.members.join(this.#group, this.#process, this.#meta());
     this.storeProbe?.start();
     if (this.#settings.definition.strict === true) void this.#monitorHealth();
   }
@@ -170,7 +170,7 @@ export class HostMembership {
   }
 
   publishSoon(): void {
-    this.#cancelPublish ??= this.#host.cluster.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
+    this.#cancelPublish ??= this.#host.cluster.core.clock.after(PUBLISH_DELAY_MS, () => this.#publish());
   }
 
   /** Tells the other nodes to assign this host's shards elsewhere. */
@@ -182,20 +182,20 @@ export class HostMembership {
   leave(): void {
     this.#publish();
     this.#hasLeft = true;
-    this.#host.cluster.leave(this.#group, this.#process);
+    this.#host.cluster.members.leave(this.#group, this.#process);
   }
 
   /** `node.host` refuses settings that differ from a known host's, but hosts that start together do not know each other yet. */
   #checkSettings(): void {
-    const { cluster } = this.#host;
+    const { core, log, members } = this.#host.cluster;
     const { definition, store, type } = this.#settings;
-    const hosts = cluster.hosts(this.#group).filter(({ node }) => node !== cluster.id);
+    const hosts = members.hosts(this.#group).filter(({ node }) => node !== core.self);
     for (const host of hosts) {
       const meta = this.#checked.has(host.pid) ? undefined : hostMetaOf(host);
       if (meta === undefined) continue;
       const details = { object: type, node: host.node };
-      if (meta.strict !== (definition.strict === true)) cluster.logger.warn(details, STRICT_DIFFERS);
-      if (meta.isStored !== (store !== undefined)) cluster.logger.warn(details, STORED_DIFFERS);
+      if (meta.strict !== (definition.strict === true)) log.warn(details, STRICT_DIFFERS);
+      if (meta.isStored !== (store !== undefined)) log.warn(details, STORED_DIFFERS);
     }
     this.#checked = new Set(hosts.map(({ pid }) => pid));
   }
@@ -205,7 +205,7 @@ export class HostMembership {
   }
 
   get #ablePeers(): readonly HostMeta[] {
-    return this.#host.cluster.hosts(this.#group).flatMap((host) => {
+    return this.#host.cluster.members.hosts(this.#group).flatMap((host) => {
       const meta = host.pid === this.#process.pid ? undefined : hostMetaOf(host);
       return meta?.isAble === true ? meta : [];
     });
@@ -253,7 +253,7 @@ export class HostMembership {
     this.#cancelPublish?.();
     this.#cancelPublish = undefined;
     if (this.#hasLeft || this.#process.signal.aborted) return;
-    this.#host.cluster.update(this.#group, this.#process, this.#meta());
+    this.#host.cluster.members.update(this.#group, this.#process, this.#meta());
   }
 
   /**
@@ -262,15 +262,15 @@ export class HostMembership {
    */
   async #monitorHealth(): Promise<void> {
     const { cluster } = this.#host;
-    const clock = backgroundOf(cluster.clock);
+    const clock = backgroundOf(cluster.core.clock);
     let reachedAtMs = monotonicNow(clock);
     let hasOthers = false;
     while (!this.closing.aborted) {
       await pause(clock, CHECK_MS, this.closing);
       const nowMs = monotonicNow(clock);
-      if (cluster.isConnected()) {
+      if (cluster.core.outbox.isFlowing) {
         reachedAtMs = nowMs;
-        hasOthers = cluster.hosts(this.#group).length > 1;
+        hasOthers = cluster.members.hosts(this.#group).length > 1;
       }
       // If there are no other hosts, giving up the shards would not help.
       const isCutOff = hasOthers && nowMs - reachedAtMs >= MAX_OFFLINE_MS;

@@ -2,10 +2,13 @@ import type { Notice } from "../../../../global/types.ts";
 import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
 import { asInternal, SHARD_SCOPE } from "../../../../kernel/internal-symbols.ts";
+import { exposeGauges } from "../../../../kernel/telemetry/gauges.ts";
 import { type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import type { Lease } from "../../../../node/strict/types.ts";
+import type { Scope } from "../../../../node/types.ts";
 import type { ImmediateResolver } from "../../../../resolve/resolvers.ts";
 import type { Process } from "../../../../runtime/types.ts";
-import type { Cluster, ShardLease, ShardLeases, ShardNames } from "../../cluster.ts";
+import type { Cluster } from "../../cluster.ts";
 import { hasRoom } from "../../queue-capacity.ts";
 import type { StopReason } from "../../types.ts";
 
@@ -29,14 +32,9 @@ const BUSY_MS = 100;
 const keepFirst: ImmediateResolver = ({ contenders: [first] }) =>
   first === undefined ? { keep: "none", notify: true } : { keep: first.pid, losers: "notify" };
 
-interface ShardScope {
-  readonly names: ShardNames;
-  readonly strictNames: ShardLeases;
-}
-
 interface HeldShard {
   readonly phase: "held" | "closing";
-  readonly lease: ShardLease | undefined;
+  readonly lease: Lease | undefined;
 }
 /** A request that is waiting for this node to acquire a shard. */
 interface ShardWaiter {
@@ -90,7 +88,7 @@ export class Ownership {
   readonly #options: OwnershipOptions;
   readonly #shards = new Map<number, RequestedShard | HeldShard>();
   readonly #leaving = new AbortController();
-  #scope: Promise<ShardScope> | undefined;
+  #scope: Promise<Scope> | undefined;
   /** The shards that this node should own. */
   #assigned: ReadonlySet<number> = new Set();
   #assignedAtMs = Number.NEGATIVE_INFINITY;
@@ -106,7 +104,7 @@ export class Ownership {
 
   constructor(options: OwnershipOptions) {
     this.#options = options;
-    options.cluster.exposeGauges((gauges) => {
+    exposeGauges(options.cluster.core, (gauges) => {
       // A stop does not wait for shards that are closing.
       if (this.#closing === 0) gauges.releases({ moves: this.#moves, extraMoves: this.#extraMoves });
     });
@@ -122,7 +120,7 @@ export class Ownership {
   acquire(shard: number, waiter: ShardWaiter): boolean {
     const held = this.#shards.get(shard);
     if (held?.phase === "asked") {
-      const { mailbox } = this.#options.cluster;
+      const { mailbox } = this.#options.cluster.core.limits;
       const isAwaited = (queued: ShardWaiter): boolean => queued.isAwaited();
       if (!hasRoom(held.waiting, mailbox, isAwaited, (queued) => queued.notify(false))) return false;
       held.waiting.push(waiter);
@@ -193,7 +191,7 @@ export class Ownership {
   /** Releases all shards. Resolves when none is left. */
   async leave(why: StopReason): Promise<void> {
     this.#stopReason = why;
-    const scale = Math.ceil(this.#options.cluster.roundTrips.longestMs / LEAVE_SCALE.roundTripMs);
+    const scale = Math.ceil(this.#options.cluster.core.roundTrips.longestMs / LEAVE_SCALE.roundTripMs);
     this.moveScale = Math.min(Math.max(1, scale), LEAVE_SCALE.max);
     this.#leaving.abort();
     this.#setAssigned(new Set());
@@ -216,7 +214,7 @@ export class Ownership {
   }
 
   get #nowMs(): number {
-    return monotonicNow(this.#options.cluster.clock);
+    return monotonicNow(this.#options.cluster.core.clock);
   }
 
   #setAssigned(shards: ReadonlySet<number>): void {
@@ -246,7 +244,7 @@ export class Ownership {
     this.#cancelReconcile?.();
     this.#cancelReconcile = undefined;
     if (isLate)
-      this.#cancelReconcile = this.#options.cluster.clock.after(steadyInMs, () => this.#reconcile());
+      this.#cancelReconcile = this.#options.cluster.core.clock.after(steadyInMs, () => this.#reconcile());
   }
 
   /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
@@ -285,7 +283,7 @@ export class Ownership {
       }
       if (!controller.signal.aborted && !(error instanceof BusClosedError)) {
         const { type } = this.#options;
-        cluster.logger.warn({ object: type, shard, error: messageOf(error) }, NOT_TAKEN);
+        cluster.log.warn({ object: type, shard, error: messageOf(error) }, NOT_TAKEN);
       }
     }
     const isOwned = this.#shards.get(shard)?.phase === "held";
@@ -305,7 +303,7 @@ export class Ownership {
       isCounted = false;
       this.#reconcile();
     };
-    const { clock } = this.#options.cluster;
+    const { clock } = this.#options.cluster.core;
     let isBusy = false;
     let cancel = clock.after(BUSY_MS, () => {
       isBusy = this.#options.isBusy(shard);
@@ -341,13 +339,13 @@ export class Ownership {
         return;
       } catch (error) {
         if (!(error instanceof LimitExceededError)) throw error;
-        await pause(cluster.clock, UNREGISTER_RETRY_MS, process.signal);
+        await pause(cluster.core.clock, UNREGISTER_RETRY_MS, process.signal);
       }
     }
   }
 
   /** Opens the scope of the shard names. A failure is not cached, because a stalled node can delay the opening. */
-  #names(): Promise<ShardScope> {
+  #names(): Promise<Scope> {
     this.#scope ??= this.#options.cluster
       .scope(SHARD_SCOPE, { resolve: keepFirst })
       .catch((error: unknown) => {

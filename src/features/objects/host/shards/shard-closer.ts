@@ -152,11 +152,11 @@ export class ShardCloser {
           narrowGate(table.slotsOf(shard).some(hasNestedCalls));
       };
       const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
-      await cluster.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
+      await cluster.core.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
       if (serves) giveUpAtMs = this.#nowMs + FINISH_MS;
     };
     setGate("nested");
-    while (this.#nowMs < giveUpAtMs && !cluster.drainDeadline.hasPassed("calls")) {
+    while (this.#nowMs < giveUpAtMs && !cluster.core.drainDeadline.hasPassed("calls")) {
       const pauseMs = exponentialBackoff(PAUSE_MS, pauses);
       const busy = table.slotsOf(shard).filter((slot) => !slot.isSettled);
       const slow = await this.#unfinishedAfter(busy, pauseMs, (slot) => slot.settled());
@@ -192,12 +192,12 @@ export class ShardCloser {
     if (slots.length === 0) return slots;
     const slow = new Set(slots);
     const done = slots.map((slot) => work(slot).then(() => slow.delete(slot)));
-    await this.#host.cluster.drainDeadline.wait("calls", ms, Promise.all(done));
+    await this.#host.cluster.core.drainDeadline.wait("calls", ms, Promise.all(done));
     return [...slow];
   }
 
   get #nowMs(): number {
-    return monotonicNow(this.#host.cluster.clock);
+    return monotonicNow(this.#host.cluster.core.clock);
   }
 }
 

@@ -1,7 +1,8 @@
 import { evictOldest } from "../../../../kernel/collections/evict-oldest.ts";
 import type { NodeId } from "../../../../kernel/ids.ts";
 import { monotonicNow } from "../../../../kernel/time/clock.ts";
-import type { Cluster, HostView, NodeChange } from "../../cluster.ts";
+import type { NodeCore } from "../../../../node/core.ts";
+import type { HostView, NodeChange } from "../../cluster.ts";
 import { hostMetaOf } from "../../host-meta.ts";
 
 /** Limit on remembered hosts and nodes. Equal to the number of shards, as no more hosts can own objects of a type. */
@@ -17,7 +18,7 @@ const AFTER_RECONNECT_MS = 30_000;
  * this node was disconnected from the bus.
  */
 export class SplitDetector {
-  readonly #cluster: Cluster;
+  readonly #core: NodeCore;
   #hosts: readonly HostView[] = [];
   /** Node names of the lost hosts. */
   readonly #lost = new Map<string, true>();
@@ -27,9 +28,9 @@ export class SplitDetector {
   #reconnects: number;
   #reconnectedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(cluster: Cluster) {
-    this.#cluster = cluster;
-    this.#reconnects = cluster.reconnects();
+  constructor(core: NodeCore) {
+    this.#core = core;
+    this.#reconnects = core.counts.reconnects;
   }
 
   /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
@@ -45,7 +46,7 @@ export class SplitDetector {
 
   /** True if this node reconnected to the bus after it lost a host, or shortly before. */
   wasCutOff(): boolean {
-    const reconnects = this.#cluster.reconnects();
+    const reconnects = this.#core.counts.reconnects;
     if (reconnects !== this.#reconnects) this.#reconnectedAtMs = this.#nowMs;
     this.#reconnects = reconnects;
     return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
@@ -60,7 +61,7 @@ export class SplitDetector {
     const present = new Set(hosts.map(({ pid }) => pid));
     // A host that shuts down cleanly leaves the group while its node is still up.
     for (const { name, node, pid } of this.#hosts) {
-      if (present.has(pid) || this.#cluster.isUp(node)) continue;
+      if (present.has(pid) || this.#core.machine.isUp(node)) continue;
       this.#lost.set(name, true);
       this.#lostAtMs = this.#nowMs;
     }
@@ -73,6 +74,6 @@ export class SplitDetector {
   }
 
   get #nowMs(): number {
-    return monotonicNow(this.#cluster.clock);
+    return monotonicNow(this.#core.clock);
   }
 }

@@ -46,8 +46,8 @@ export async function attemptStart(
   const run: RunHook = (name, hook) => {
     starting.enterHook(name);
     const site = { describe: () => callbackName(id, name) };
-    return cluster.runQueue.runOrWait(() => {
-      const result = cluster.callbacks.run(site, observer.inStart(id, hook));
+    return cluster.core.runQueue.runOrWait(() => {
+      const result = cluster.core.callbacks.run(site, observer.inStart(id, hook));
       if (result instanceof Promise) starting.awaitHook();
       return result;
     });

@@ -63,7 +63,8 @@ export class StateChange implements PendingRequest, Turn {
     this.#overwrite = request.overwrite;
     this.caller = callerOf(context);
     this.answerByMs =
-      this.caller && replyDeadline(this.caller, host.cluster.roundTrips, monotonicNow(host.cluster.clock));
+      this.caller &&
+      replyDeadline(this.caller, host.cluster.core.roundTrips, monotonicNow(host.cluster.core.clock));
     this.isAwaited = context.isAwaited;
     this.answered = new Promise((resolve) => {
       this.#resolve = resolve;
@@ -74,7 +75,7 @@ export class StateChange implements PendingRequest, Turn {
   get needsStart(): boolean {
     const { cluster, definition, store } = this.#host;
     const alarmMs = definition.onAlarm && this.#record?.alarmMs;
-    return alarmMs !== undefined && (store === undefined || isNear(cluster.clock, alarmMs));
+    return alarmMs !== undefined && (store === undefined || isNear(cluster.core.clock, alarmMs));
   }
 
   perform(activation: Activation): void {
@@ -130,7 +131,7 @@ export class StateChange implements PendingRequest, Turn {
   }
 
   #keep(handed: HandoverStates): ChangeResult {
-    const { clock, memory } = this.#host.cluster;
+    const { core, memory } = this.#host.cluster;
     const { key, shard } = this.#id;
     const text = textOfKey(key);
     const record = this.#record;
@@ -142,7 +143,7 @@ export class StateChange implements PendingRequest, Turn {
     if (result !== "changed") return result;
     if (record === undefined) handed.delete(shard, text);
     else if (memory.admitsStoreless("storelessStart", record.state.length))
-      handed.set(shard, text, [record], monotonicNow(clock));
+      handed.set(shard, text, [record], monotonicNow(core.clock));
     else throw new Error("Objects without a store take too much memory on their node (limits.objectBytes).");
     return result;
   }
@@ -164,7 +165,7 @@ export class StateChange implements PendingRequest, Turn {
     // For `absent`, the deletion lets the store forget the claim.
     if (result === "unchanged" || result === "skipped") return result;
     const bytes = record?.state.length ?? 0;
-    hintAlarm(this.#host.cluster.clock, record?.alarmMs);
+    hintAlarm(this.#host.cluster.core.clock, record?.alarmMs);
     const saved = await client.saves.submit({
       isRetry: false,
       isWanted,

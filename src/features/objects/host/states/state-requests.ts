@@ -40,7 +40,7 @@ export class StateRequests {
   constructor(host: Host, shards: Shards) {
     this.#host = host;
     this.#shards = shards;
-    this.#transfers = new Transfers(host.cluster);
+    this.#transfers = new Transfers(host.cluster.core);
   }
 
   receive(chunk: StateChunk, context: HandlerContext): ReturnType<Transfers["receive"]> {

@@ -1,8 +1,8 @@
-import { sumOf } from "../../../../kernel/telemetry/gauges.ts";
+import { exposeGauges, sumOf } from "../../../../kernel/telemetry/gauges.ts";
 import type { Cancel } from "../../../../kernel/time/clock.ts";
 import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
 import { Envelope } from "../../../../kernel/values/value.ts";
-import type { Cluster } from "../../cluster.ts";
+import type { NodeCore } from "../../../../node/core.ts";
 import { FULL, type HostReply, type StateChunk, VALUE } from "../../messages.ts";
 import { chunkBytesOf, type StateReply, type StateRequest } from "../../states/protocol.ts";
 
@@ -19,13 +19,13 @@ type ChunkReply = HostReply | Envelope<HostReply>;
 
 /** Joins the chunks of requests about states, and splits their replies, because a state may be larger than a message. */
 export class Transfers {
-  readonly #cluster: Cluster;
+  readonly #core: NodeCore;
   readonly #held = new Map<string, { readonly bytes: Uint8Array; readonly cancel: Cancel }>();
   #bytes = 0;
 
-  constructor(cluster: Cluster) {
-    this.#cluster = cluster;
-    cluster.exposeGauges((gauges) => {
+  constructor(core: NodeCore) {
+    this.#core = core;
+    exposeGauges(core, (gauges) => {
       gauges.counts({ transferBytes: this.#bytes });
       gauges.holds({ transferBytes: sumOf(this.#held.values(), ({ bytes }) => bytes.length) });
     });
@@ -51,7 +51,7 @@ export class Transfers {
   }
 
   #send(id: string, bytes: Uint8Array, offset: number): ChunkReply {
-    const end = offset + chunkBytesOf(this.#cluster);
+    const end = offset + chunkBytesOf(this.#core);
     if (end < bytes.length) {
       if (!this.#hasRoomFor(bytes.length)) return NO_ROOM;
       this.#hold(id, bytes);
@@ -65,7 +65,7 @@ export class Transfers {
 
   #hold(id: string, bytes: Uint8Array): void {
     this.#bytes += bytes.length;
-    this.#held.set(id, { bytes, cancel: this.#cluster.clock.after(IDLE_MS, () => this.#take(id)) });
+    this.#held.set(id, { bytes, cancel: this.#core.clock.after(IDLE_MS, () => this.#take(id)) });
   }
 
   #take(id: string): Uint8Array | undefined {

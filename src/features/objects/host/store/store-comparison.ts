@@ -53,7 +53,7 @@ export class StoreComparison {
 
   onHostsChanged(): void {
     const { cluster, pid, signal, type } = this.#options;
-    const hosts = cluster.hosts(groupOf(type)).filter(comparesStores);
+    const hosts = cluster.members.hosts(groupOf(type)).filter(comparesStores);
     this.#rank = hosts.sort((a, b) => (a.pid < b.pid ? -1 : 1)).findIndex((host) => host.pid === pid);
     const neighbor = hosts[this.#rank - 1];
     if (signal.aborted || neighbor?.pid === this.#compared) return;
@@ -78,14 +78,13 @@ export class StoreComparison {
     for (let round = 0; !signal.aborted; round += 1) {
       const verdict = await this.#compare(neighbor.pid, signal);
       if (verdict === previous && verdict !== "unknown") {
-        if (verdict === "different")
-          cluster.logger.warn({ object: type, node: neighbor.node }, STORES_DIFFER);
+        if (verdict === "different") cluster.log.warn({ object: type, node: neighbor.node }, STORES_DIFFER);
         return;
       }
       previous = verdict;
       // A difference is confirmed at once, because the old host of a deployment leaves soon.
       if (verdict !== "different")
-        await pause(backgroundOf(cluster.clock), exponentialBackoff(ROUND_MS, round), signal);
+        await pause(backgroundOf(cluster.core.clock), exponentialBackoff(ROUND_MS, round), signal);
     }
   }
 
@@ -121,7 +120,7 @@ export class StoreComparison {
     const { cluster, signal } = this.#options;
     if (signal.aborted) return undefined;
     const read = (reply: unknown): T => reply as T;
-    const result = await sendToStore(backgroundOf(cluster.clock), STORE_MS, send, read, () => STORE_MS);
+    const result = await sendToStore(backgroundOf(cluster.core.clock), STORE_MS, send, read, () => STORE_MS);
     return "answer" in result ? result.answer : undefined;
   }
 

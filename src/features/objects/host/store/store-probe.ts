@@ -135,13 +135,13 @@ export class StoreProbe {
   async #run(answered: AbortSignal): Promise<void> {
     const { client, cluster, signal } = this.#options;
     const isOver = (): boolean => answered.aborted || signal.aborted;
-    const cancel = cluster.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
+    const cancel = cluster.core.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
     answered.addEventListener("abort", cancel);
     for (let failures = 0; !isOver(); failures += 1) {
       const search = this.isConclusive ? undefined : await this.#search();
       if (isOver()) break;
       let hangs = false;
-      const cancelHang = cluster.clock.after(PATIENCE_MS, () => {
+      const cancelHang = cluster.core.clock.after(PATIENCE_MS, () => {
         hangs = true;
         if (!isOver()) this.#onHang(search);
       });
@@ -155,7 +155,7 @@ export class StoreProbe {
         if (result.late === undefined) this.#endWait();
         this.#onFailed(result.failure);
       }
-      await pause(cluster.clock, client.backoffMs(RETRY_MS, failures), signal);
+      await pause(cluster.core.clock, client.backoffMs(RETRY_MS, failures), signal);
     }
     cancel();
   }
@@ -215,7 +215,8 @@ export class StoreProbe {
     send: (request: StoreRequest) => unknown,
     onAnswer: () => unknown,
   ): Promise<StoreResult<unknown>> {
-    const result = await sendToStore(this.#options.cluster.clock, timeoutMs, send, onAnswer, () => timeoutMs);
+    const { clock } = this.#options.cluster.core;
+    const result = await sendToStore(clock, timeoutMs, send, onAnswer, () => timeoutMs);
     if ("failure" in result && (isDamage(result.failure) || result.failure instanceof InvalidArgumentError))
       onAnswer();
     return result;
@@ -232,11 +233,11 @@ export class StoreProbe {
     const { cluster, type } = this.#options;
     this.#setStatus("silent");
     if (!this.#warnings.allows(NO_ANSWER, this.#nowMs)) return;
-    cluster.logger.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
+    cluster.log.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
   }
 
   get #nowMs(): number {
-    return monotonicNow(this.#options.cluster.clock);
+    return monotonicNow(this.#options.cluster.core.clock);
   }
 
   #endWait(): void {

@@ -12,7 +12,7 @@ export function beforeTimeoutInStoreWait(
 ): Cancel | undefined {
   const caller = callerOf(context);
   if (caller === undefined || storeProbe?.outcome === undefined) return undefined;
-  const { clock, roundTrips } = cluster;
+  const { clock, roundTrips } = cluster.core;
   const nowMs = monotonicNow(clock);
   return clock.after(Math.max(0, replyDeadline(caller, roundTrips, nowMs) - nowMs), () => {
     if (storeProbe?.outcome !== undefined) refuse();

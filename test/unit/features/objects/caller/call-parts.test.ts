@@ -12,10 +12,12 @@ describe("diagnostics", () => {
     const clock = new VirtualClock();
     const events: unknown[] = [];
     const types = new UnhostedTypes({
-      clock,
+      core: { clock },
       spawn: () => ({ exit: () => events.push("exit") }),
-      join: (_group: string, _process: object, names: string[]) => events.push({ join: names }),
-      update: (_group: string, _process: object, names: string[]) => events.push({ update: names }),
+      members: {
+        join: (_group: string, _process: object, names: string[]) => events.push({ join: names }),
+        update: (_group: string, _process: object, names: string[]) => events.push({ update: names }),
+      },
     } as never);
     return { clock, events, types };
   }
@@ -47,7 +49,7 @@ describe("finding an object", () => {
     const clock = new VirtualClock();
     const routes = { hasHosts: true, submit: vi.fn() };
     const abort = new AbortController();
-    const lookup = new PidLookup({ clock } as never, routes as never, 0, "a", abort.signal);
+    const lookup = new PidLookup({ core: { clock } } as never, routes as never, 0, "a", abort.signal);
     return { abort, clock, found: lookup.run(), lookup, routes };
   }
 

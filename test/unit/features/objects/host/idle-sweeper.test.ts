@@ -22,7 +22,7 @@ test.each<[string, object, boolean, boolean]>([
   const usedAtMs = clock.now().monotonicMs;
   const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
   const host = {
-    cluster: { clock },
+    cluster: { core: { clock } },
     definition: {},
     store: isStored ? {} : undefined,
     deactivate: () => objects.clear(),

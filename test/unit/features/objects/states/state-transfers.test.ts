@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { Cluster } from "../../../../../src/features/objects/cluster.ts";
 import { Transfers } from "../../../../../src/features/objects/host/states/transfers.ts";
 import { FULL, STATES, VALUE } from "../../../../../src/features/objects/messages.ts";
 import { pack } from "../../../../../src/kernel/values/msgpack.ts";
+import type { NodeCore } from "../../../../../src/node/core.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";
 
 const MIB = 1_048_576;
@@ -11,8 +11,8 @@ const NO_ROOM = [FULL, "transferBytes", 80 * MIB];
 
 function setUp() {
   const clock = new VirtualClock();
-  const cluster = { clock, messageLimit: { bytes: 64 }, exposeGauges: () => undefined };
-  const transfers = new Transfers(cluster as unknown as Cluster);
+  const cluster = { core: { clock, message: { bytes: 64 } } };
+  const transfers = new Transfers(cluster.core as unknown as NodeCore);
   const send = (id: string, offset: number, total?: number, chunk?: Uint8Array) =>
     transfers.receive([STATES, id, offset, total, chunk] as never, async () => ({
       kind: "done",

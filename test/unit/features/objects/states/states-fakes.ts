@@ -60,16 +60,16 @@ export function scriptStates(
   };
   const cluster = {
     call,
-    clock,
-    logger,
-    id: nodeOf("reader"),
-    random: new SeededRandom("1"),
-    failures: new Failures(clock, logger as never),
-    messageLimit: { bytes: MIB },
-    hosts: () => hosts,
-    isUp: (node: NodeId) => node !== nodeOf("down"),
-    watch: () => () => undefined,
-    exposeGauges: () => undefined,
+    core: {
+      clock,
+      self: nodeOf("reader"),
+      random: new SeededRandom("1"),
+      failures: new Failures(clock, logger as never),
+      message: { bytes: MIB },
+      machine: { isUp: (node: NodeId) => node !== nodeOf("down") },
+    },
+    log: logger,
+    members: { hosts: () => hosts, watch: () => () => undefined },
   } as unknown as Cluster;
   return {
     asked,

@@ -15,10 +15,12 @@ function watch(first: readonly HostView[], own?: HostView, ownsShards = false) {
   let hosts = first;
   let listener = (_event: GroupEvent): void => undefined;
   const cluster = {
-    id: nodeOf("reader"),
-    hosts: () => hosts,
-    watch(_group: string, changed: typeof listener) {
-      listener = changed;
+    core: { self: nodeOf("reader") },
+    members: {
+      hosts: () => hosts,
+      watch(_group: string, changed: typeof listener) {
+        listener = changed;
+      },
     },
   } as unknown as Cluster;
   const published: unknown[] = [];

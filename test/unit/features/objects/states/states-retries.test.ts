@@ -223,8 +223,11 @@ test.each([
 /** Connects a link to a host that replies with the key, in chunks of 16 bytes. */
 function echoInChunks(onChunk: (chunk: StateChunk) => unknown = () => undefined) {
   const script = scriptStates(hostsOf("a"));
-  const cluster = { ...script.cluster, messageLimit: { name: "messageBytes", bytes: 16 } };
-  const transfers = new Transfers(cluster);
+  const cluster = {
+    ...script.cluster,
+    core: { ...script.cluster.core, message: { name: "messageBytes", bytes: 16 } },
+  };
+  const transfers = new Transfers(cluster.core);
   cluster.call = async (_pid, message) => {
     onChunk(message as StateChunk);
     const reply = await transfers.receive(message as StateChunk, async (request) =>
@@ -246,7 +249,7 @@ test("requests and replies of any length survive being split into chunks", async
     expect([await echo(key), clock.pending]).toEqual([key, 0]);
   }
   expect([Math.max(...sizes), clock.now().monotonicMs]).toEqual([16, 0]);
-  expect(chunkBytesOf({ messageLimit: { name: "messageBytes", bytes: MIB } })).toBe(131_072);
+  expect(chunkBytesOf({ message: { name: "messageBytes", bytes: MIB } })).toBe(131_072);
 });
 
 test.each(["request", "reply"])(

@@ -67,25 +67,26 @@ function fakeCluster() {
   const clock = new VirtualClock();
   const counts = new ObjectCounts();
   return {
-    clock,
+    core: {
+      clock,
+      limits: { mailbox: 2, answerBytes: 1_000 },
+      message: { name: "messageBytes", bytes: 1_000 },
+      random: new SeededRandom("activation"),
+      drainDeadline: new DrainDeadline(clock, undefined as never),
+      failures: { capture: () => undefined },
+      callbacks: { run: vi.fn((_site: unknown, run: () => unknown) => run()), onCallQueued: vi.fn() },
+      runQueue: {
+        runOrAdd: (runnable: Runnable) => runnable.runSome({ take: () => true } as never),
+        runOrWait: (run: () => unknown) => run(),
+        runTask: (run: () => void): unknown => run(),
+        mayBegin: (): boolean => true,
+        skipped: vi.fn(),
+      },
+    },
     counts,
-    mailbox: 2,
-    messageLimit: { name: "messageBytes", bytes: 1_000 },
-    answerBytes: 1_000,
-    random: new SeededRandom("activation"),
     memory: new ObjectMemory(new ByteBudget("objectBytes", 2 ** 30), clock, counts),
-    drainDeadline: new DrainDeadline(clock, undefined as never),
-    failures: { capture: () => undefined },
-    callbacks: { run: vi.fn((_site: unknown, run: () => unknown) => run()), onCallQueued: vi.fn() },
     hasEntriesOf: () => true,
     callsService: () => false,
-    runQueue: {
-      runOrAdd: (runnable: Runnable) => runnable.runSome({ take: () => true } as never),
-      runOrWait: (run: () => unknown) => run(),
-      runTask: (run: () => void): unknown => run(),
-      mayBegin: (): boolean => true,
-      skipped: vi.fn(),
-    },
   };
 }
 
@@ -144,10 +145,10 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     return replies;
   };
   const pass = async (ms: number): Promise<void> => {
-    cluster.clock.advanceBy(ms);
+    cluster.core.clock.advanceBy(ms);
     await microtasks();
   };
-  return { ...store, activation, call, clock: cluster.clock, cluster, host, pass, process, warnings };
+  return { ...store, activation, call, clock: cluster.core.clock, cluster, host, pass, process, warnings };
 }
 
 /** A method that sets the state, and returns it. */

@@ -169,8 +169,8 @@ test.each([
   ],
 ])("a drain waits for %s", async (_, isStored, stages) => {
   const { activation, call, cluster, pass } = await activate({ onStop: setTo(2) }, recordOf(1), isStored);
-  const wait = vi.spyOn(cluster.drainDeadline, "wait");
-  vi.spyOn(cluster.drainDeadline, "hasPassed").mockImplementation((stage) => stage === "calls");
+  const wait = vi.spyOn(cluster.core.drainDeadline, "wait");
+  vi.spyOn(cluster.core.drainDeadline, "hasPassed").mockImplementation((stage) => stage === "calls");
   call(({ signal }) => new Promise((resolve) => signal.addEventListener("abort", () => resolve(0))));
   void activation.stop("drained");
   await pass(0);
@@ -198,7 +198,7 @@ test("an object that is stopped twice runs onStop once, with the first reason", 
 test("onStop does not run if the node stops while the hook is still queued", async () => {
   const onStop = vi.fn();
   const { activation, cluster } = await activate({ onStop }, recordOf(1));
-  cluster.runQueue.runOrWait = (run) => {
+  cluster.core.runQueue.runOrWait = (run) => {
     activation.abandon();
     return run();
   };
@@ -216,7 +216,7 @@ test("an object with an invalid state skips onStop, because it never started", a
 test("a stopping object runs its queued after-save callbacks before it exits", async () => {
   const { activation, cluster } = await activate({}, recordOf(1));
   const turn = deferred<void>();
-  cluster.runQueue.runOrWait = () => turn.promise;
+  cluster.core.runQueue.runOrWait = () => turn.promise;
   activation.deferredEffects = 1;
   const stop = track(activation.stop("idle"));
   await microtasks();

@@ -124,8 +124,10 @@ test("a request that waits for an object to change is answered exactly once", ()
     state: { ensureSavedForRead: () => undefined },
     onSuperseded: () => undefined,
   };
-  const cluster = { clock, mailbox: 1, random: new SeededRandom("1") } as unknown as Cluster;
-  const reads = new WaitingReads(cluster, activation);
+  const cluster = {
+    core: { clock, limits: { mailbox: 1 }, random: new SeededRandom("1") },
+  } as unknown as Cluster;
+  const reads = new WaitingReads(cluster.core, activation);
   const replies: unknown[] = [];
   const read = { readSoon: () => replies.push("read"), refuse: (reply: unknown) => replies.push(reply) };
   const wait = (waitMs = 100) => reads.add(read, ["id", reads.version, waitMs]);
@@ -164,7 +166,9 @@ test("an object's state versions are ordered first by ownership epoch, then by n
 test("an object's mailbox refuses calls beyond its byte limit or its call limit", () => {
   const clock = new VirtualClock();
   const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
-  const cluster = { clock, callMs: 5_000, mailbox: 4, mailboxBytes } as unknown as Cluster;
+  const cluster = {
+    core: { clock, limits: { callMs: 5_000, mailbox: 4 }, memory: { mailbox: mailboxBytes } },
+  } as unknown as Cluster;
   const queue = {
     turns: new TurnQueue(),
     isQuiet: false,

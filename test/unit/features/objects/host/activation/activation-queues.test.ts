@@ -20,7 +20,7 @@ const TOO_LATE = { refusal: [FULL, "timeoutMs", 5_000] };
 
 async function setUpWatches(isNew = false) {
   const stage = await activate({}, isNew ? undefined : recordOf(1));
-  const reads = new WaitingReads(stage.cluster as never, stage.activation);
+  const reads = new WaitingReads(stage.cluster.core as never, stage.activation);
   stage.activation.waitingReads = reads;
   const ask = (request: WatchRequest): unknown[] => {
     const replies: unknown[] = [];
@@ -86,7 +86,8 @@ test("a waiting watch request is redirected when its object is abandoned", async
 
 async function setUpBusy() {
   const stage = await activate({}, recordOf(1));
-  const cluster = Object.assign(stage.cluster, { mailboxBytes: { allows: () => true } }) as never;
+  Object.assign(stage.cluster.core, { memory: { mailbox: { allows: () => true } } });
+  const cluster = stage.cluster as never;
   stage.call(hang);
   const enqueue = (parts: Partial<Turn> = {}) => {
     const { replies, turn } = callOf(hang, parts);
@@ -109,7 +110,7 @@ test("a full mailbox makes room by refusing calls whose callers have given up", 
     [],
     [second.turn, third.turn],
   ]);
-  expect(cluster.runQueue.skipped.mock.calls).toEqual([[first.turn.caller]]);
+  expect(cluster.core.runQueue.skipped.mock.calls).toEqual([[first.turn.caller]]);
 });
 
 test("a busy object drops abandoned calls from its mailbox, but keeps its hooks", async () => {
@@ -131,9 +132,9 @@ test.each(["its caller has given up", "the node is too busy"])(
   async (why) => {
     const { cluster, enqueue, next } = await setUpBusy();
     const call = enqueue();
-    if (why === "the node is too busy") cluster.runQueue.mayBegin = () => false;
+    if (why === "the node is too busy") cluster.core.runQueue.mayBegin = () => false;
     else call.giveUp();
-    expect([next(), call.replies, cluster.runQueue.skipped.mock.calls.length]).toEqual([
+    expect([next(), call.replies, cluster.core.runQueue.skipped.mock.calls.length]).toEqual([
       undefined,
       [TOO_LATE],
       1,

@@ -188,7 +188,7 @@ test("an after-save callback that has a default or rest parameter gets the state
 test("replies wait until earlier after-save callbacks have run", async () => {
   const { activation, call, cluster, reply } = await activate({}, recordOf(1));
   const tasks: (() => void)[] = [];
-  cluster.runQueue.runTask = (run) => tasks.push(run);
+  cluster.core.runQueue.runTask = (run) => tasks.push(run);
   const first = call((self) => {
     self.state = 2;
     self.after(() => first.push("effect"));

@@ -110,7 +110,7 @@ function setUpLoader() {
   const starts = { hasRoomFor: vi.fn(() => true), markLoading: vi.fn() };
   const memory = { starts, waitForRoom: vi.fn(async (_start: unknown) => true) };
   const logger = { warn: vi.fn() };
-  const loader = new Loader({ clock, logger, memory } as never, store.client as never);
+  const loader = new Loader({ core: { clock }, log: logger, memory } as never, store.client as never);
   const callbacks = { isAwaited: vi.fn(() => true), onFailed: vi.fn(), onFull: vi.fn(), reserve: vi.fn() };
   const span = { end: vi.fn(), fail: vi.fn(), enter: (run: () => unknown) => run() };
   const load = () => loader.load(ID, 3n, { ...callbacks, span: span as never }).catch((error) => error);

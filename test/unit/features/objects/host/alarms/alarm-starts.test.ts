@@ -12,14 +12,17 @@ function setUp() {
   const memory = { used: 0, add: (bytes: number) => (memory.used += bytes) };
   const started: unknown[] = [];
   const requests: PendingRequest[] = [];
-  const starts = new AlarmStarts({ clock, memory, logger: { warn: () => undefined } } as unknown as Cluster, {
-    mayStart: (shard) => shard !== 0,
-    has: () => false,
-    deliver({ key }, request) {
-      started.push(key);
-      requests.push(request);
+  const starts = new AlarmStarts(
+    { core: { clock }, memory, log: { warn: () => undefined } } as unknown as Cluster,
+    {
+      mayStart: (shard) => shard !== 0,
+      has: () => false,
+      deliver({ key }, request) {
+        started.push(key);
+        requests.push(request);
+      },
     },
-  });
+  );
   const refuseLast = () => requests.at(-1)?.refuse([NOT_STARTED, "why"]);
   return { clock, memory, refuseLast, started, starts };
 }

@@ -119,7 +119,7 @@ function setUpStarts() {
   const { clock } = new Shells("starts");
   const [warn, mayStart] = [vi.fn(), vi.fn(() => true)];
   const requests = new Map<unknown, PendingRequest>();
-  const starts = new AlarmStarts({ clock, logger: { warn } } as never, {
+  const starts = new AlarmStarts({ core: { clock }, log: { warn } } as never, {
     mayStart,
     has: ({ key }) => key === "running",
     deliver: ({ key }, request) => requests.set(key, request),

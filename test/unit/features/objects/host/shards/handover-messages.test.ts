@@ -15,10 +15,8 @@ function setUp(strict = false) {
   const events: unknown[] = [];
   const handover = new Handover({
     cluster: {
-      clock,
-      callMs: 300,
-      messageLimit: { bytes: 2_000 },
-      logger: { warn: ({ objects }: { objects: number }) => events.push(`lost ${objects}`) },
+      core: { clock, limits: { callMs: 300 }, message: { bytes: 2_000 } },
+      log: { warn: ({ objects }: { objects: number }) => events.push(`lost ${objects}`) },
       memory: { fitsStoreless: (_: string, bytes: number) => bytes < 100 },
       call: async (to: string, [, , part]: [unknown, unknown, HandoverRecords]) => {
         sent.push(`${to}:${part.map(([key]) => key)}`);

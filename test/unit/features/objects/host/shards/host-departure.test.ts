@@ -24,17 +24,24 @@ function setUp(peers: HostView[] = [], stopsMs: number[] = [], hasOnStop = true)
     },
   };
   const cluster = {
-    ...{ clock, drainDeadline, id: "self" },
-    roundTrips: { waitMs: ({ minMs }: { minMs: number }) => minMs },
-    settled: () => pause(clock, 100),
-    ...{ hasOpenSends: () => false, hasSendBacklog: () => false },
-    hasOtherNodes: () => world.peers.some(({ node }) => node !== "self"),
+    core: {
+      clock,
+      drainDeadline,
+      self: "self",
+      roundTrips: { waitMs: ({ minMs }: { minMs: number }) => minMs },
+    },
+    members: {
+      settled: () => pause(clock, 100),
+      hasOtherNodes: () => world.peers.some(({ node }) => node !== "self"),
+      groups: () => ["objects:t", "chat"],
+      hosts: (group: string) =>
+        group === "chat"
+          ? [hostView("x", { leaving: "working" })]
+          : [hostView("self", { leaving: "working" }), ...world.peers],
+    },
+    hasOpenSends: () => false,
+    hasSendBacklog: () => false,
     isFinishingWork: () => world.isWorking,
-    groups: () => ["objects:t", "chat"],
-    hosts: (group: string) =>
-      group === "chat"
-        ? [hostView("x", { leaving: "working" })]
-        : [hostView("self", { leaving: "working" }), ...world.peers],
   };
   const host = {
     ...{ cluster, table, hasOnStop, owned: [7] },
@@ -93,7 +100,7 @@ test("a leaving node does not stop all its objects at once if another node can t
 test("a host waits at most 500 ms for other nodes to learn that it is leaving", async () => {
   const { cluster, leave, membership, shells, world } = setUp();
   membership.isLastHost = false;
-  cluster.settled = hang;
+  cluster.members.settled = hang;
   leave();
   await shells.run(600);
   expect(world.endedAtMs).toBe(500);
@@ -116,7 +123,7 @@ test.each<[string, boolean, Partial<HostMeta>, string, number]>([
     [{ ...hostView("b", meta), node } as HostView],
     [10],
   );
-  cluster.drainDeadline.isSet = isDraining;
+  cluster.core.drainDeadline.isSet = isDraining;
   leave();
   await shells.run(300);
   expect([stops, table.refuseQueued.mock.calls]).toEqual([[[atMs, "drained", 10_000 - atMs]], [[7]]]);

@@ -24,8 +24,10 @@ function setUp({
   const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
   const handover = new Handover({
     cluster: {
-      ...{ call, callMs: 300, messageLimit: { bytes: 10_000 }, logger: { warn } },
-      ...{ drainDeadline: { isSet: isDraining }, memory: { fitsStoreless: () => true } },
+      call,
+      core: { limits: { callMs: 300 }, message: { bytes: 10_000 }, drainDeadline: { isSet: isDraining } },
+      log: { warn },
+      memory: { fitsStoreless: () => true },
     },
     ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
     announceTransit: () => () => undefined,
@@ -119,7 +121,7 @@ test("a handed-over state that is never used expires, unless its shard is moving
   const { clock, memory } = setUpMemory();
   const [handed, warn, closing] = [new HandoverStates(memory), vi.fn(), new Set([2])];
   const host = {
-    cluster: { clock, logger: { warn } },
+    cluster: { core: { clock }, log: { warn } },
     type: "t",
     definition: { idleMs: 100 },
     isClosing: (shard: number) => closing.has(shard),

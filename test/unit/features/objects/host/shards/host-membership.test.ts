@@ -17,16 +17,22 @@ function setUp(definition: object = {}, store?: object, peers: HostView[] = []) 
   const publish = (_group: string, _process: unknown, meta: HostMeta) => metas.push(meta);
   const unwatch = vi.fn();
   const cluster = {
-    ...{
+    core: {
       clock,
+      outbox: {
+        get isFlowing() {
+          return world.isConnected;
+        },
+      },
+    },
+    members: {
       join: publish,
       update: publish,
       leave: vi.fn(),
       watch: () => unwatch,
-      logger: { warn: vi.fn() },
+      hosts: () => [hostView("self"), ...world.peers],
     },
-    hosts: () => [hostView("self"), ...world.peers],
-    isConnected: () => world.isConnected,
+    log: { warn: vi.fn() },
     canLease: () => world.canLease,
   };
   const [ended, exited] = [new AbortController(), deferred<void>()];
@@ -79,7 +85,7 @@ test("a leaving host publishes each change of its status once, and nothing after
     [false, "stopping", "slow"],
     [false, "stopping", "slow"],
   ]);
-  expect([cluster.leave.mock.calls[0]?.[0], membership.isLastHost]).toEqual(["objects:t", false]);
+  expect([cluster.members.leave.mock.calls[0]?.[0], membership.isLastHost]).toEqual(["objects:t", false]);
 });
 
 test("a host whose process has exited stops its checks and publishes nothing", async () => {
@@ -165,7 +171,7 @@ test("a host warns once about a peer that disagrees on strict", () => {
   const { cluster, membership } = setUp({}, undefined, [hostView("peer", { strict: true })]);
   membership.onHostsChanged();
   membership.onHostsChanged();
-  expect(cluster.logger.warn.mock.calls).toEqual([
+  expect(cluster.log.warn.mock.calls).toEqual([
     [{ object: "t", node: "peer" }, expect.stringContaining("disagree on strict")],
   ]);
 });

@@ -22,12 +22,9 @@ function setUp(parts: object = {}, failedOpens = 0) {
   const scope = vi.fn(async () => ({ names, strictNames: { register: async () => lease } }));
   for (let open = 0; open < failedOpens; open += 1) scope.mockRejectedValueOnce(new Error("stalled"));
   const cluster = {
-    clock,
+    core: { clock, limits: { mailbox: 3 }, roundTrips: { longestMs: 0 } },
     scope,
-    logger: { warn: vi.fn() },
-    mailbox: 3,
-    roundTrips: { longestMs: 0 },
-    exposeGauges: vi.fn(),
+    log: { warn: vi.fn() },
   };
   const close = vi.fn(() => pause(clock, 50));
   const ownership = new Ownership({
@@ -90,7 +87,7 @@ test("a shard does not move if its reassignment is undone within 5 s", async () 
   acquire(1);
   await after(0);
   for (const shards of [[], [1]]) ownership.assign(new Set(shards), false);
-  expect([cluster.clock.pending, ownership.owned, names.register.mock.calls[0]?.[0]]).toEqual([
+  expect([cluster.core.clock.pending, ownership.owned, names.register.mock.calls[0]?.[0]]).toEqual([
     0,
     [1],
     "a/b/1",
@@ -148,7 +145,7 @@ test.each([
   "a leaving node with a %i ms round trip to its peers moves %i shards in parallel",
   async (longestMs, moves) => {
     const { acquire, after, close, cluster, ownership } = setUp();
-    cluster.roundTrips.longestMs = longestMs;
+    cluster.core.roundTrips.longestMs = longestMs;
     for (const shard of ALL) acquire(shard);
     await after(0);
     void ownership.leave("drained");
@@ -193,14 +190,18 @@ test("a host that failed to open the registry of shard owners tries again on the
   expect(await after(0)).toEqual(["owned false"]);
   acquire(1);
   expect(await after(0)).toEqual(["changed", "owned true"]);
-  expect(cluster.logger.warn.mock.calls.map(([details]) => details)).toEqual([
+  expect(cluster.log.warn.mock.calls.map(([details]) => details)).toEqual([
     { object: "a/b", shard: 1, error: "stalled" },
   ]);
 });
 
 test("a node that loses a host without reconnecting does not count as cut off", () => {
   const { clock } = new Shells("split");
-  const splits = new SplitDetector({ clock, isUp: () => false, reconnects: () => 3 } as never);
+  const splits = new SplitDetector({
+    clock,
+    machine: { isUp: () => false },
+    counts: { reconnects: 3 },
+  } as never);
   splits.recordHosts([hostView("a")]);
   splits.recordHosts([]);
   expect(splits.wasCutOff()).toBe(false);

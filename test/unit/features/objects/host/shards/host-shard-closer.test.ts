@@ -41,7 +41,7 @@ function setUp(parts: object = {}) {
     close: vi.fn(async () => [["a", "state"]]),
   };
   const host = {
-    cluster: { clock, drainDeadline },
+    cluster: { core: { clock, drainDeadline } },
     table,
     onWithdrawn: vi.fn(),
     isStoppingAll: false,

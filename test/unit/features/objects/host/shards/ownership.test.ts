@@ -6,6 +6,7 @@ import { hasRoom } from "../../../../../../src/features/objects/queue-capacity.t
 import { bitsOf } from "../../../../../../src/features/objects/shards.ts";
 import { LimitExceededError } from "../../../../../../src/kernel/errors/errors.ts";
 import { pause } from "../../../../../../src/kernel/time/clock.ts";
+import type { NodeCore } from "../../../../../../src/node/core.ts";
 import type { Process } from "../../../../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../../../../src/testing/virtual-clock.ts";
 import { Shells } from "../../../../../support/clusters/shells.ts";
@@ -22,12 +23,9 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
   };
   const logger = { warn: () => (seen.warnings += 1) };
   const cluster = {
-    clock,
-    logger,
-    mailbox: 2,
-    roundTrips: { longestMs: 0 },
+    core: { clock, limits: { mailbox: 2 }, roundTrips: { longestMs: 0 } },
+    log: logger,
     scope: async () => ({ names }),
-    exposeGauges: () => undefined,
   };
   const ownership = new Ownership({
     cluster: cluster as unknown as Cluster,
@@ -135,8 +133,18 @@ test("a full request queue drops cancelled entries, and keeps the rest in order"
 function detectSplits() {
   const clock = new VirtualClock();
   const node = { isUp: false, reconnects: 0 };
-  const cluster = { clock, isUp: () => node.isUp, reconnects: () => node.reconnects };
-  const splits = new SplitDetector(cluster as unknown as Cluster);
+  const cluster = {
+    core: {
+      clock,
+      machine: { isUp: () => node.isUp },
+      counts: {
+        get reconnects() {
+          return node.reconnects;
+        },
+      },
+    },
+  };
+  const splits = new SplitDetector(cluster.core as unknown as NodeCore);
   const host = (pid: string, hasServed = false) =>
     ({ pid, node: pid, name: pid[0], meta: { shards: bitsOf([]), deployment: 0, hasServed } }) as HostView;
   const change = (kind: NodeChange["kind"], id: string) =>

@@ -29,7 +29,7 @@ function setUp(due: Reply, claim: Reply, peer: Peer, parts: object = {}) {
   const has = (kind: Peer) => () => PEERS.indexOf(world.peer) >= PEERS.indexOf(kind);
   const probe: StoreProbe = new StoreProbe({
     ...{
-      cluster: { clock: shells.clock, logger: { warn } } as never,
+      cluster: { core: { clock: shells.clock }, log: { warn } } as never,
       type: "t",
       client,
       signal: left.signal,

@@ -61,7 +61,8 @@ export function answerIfRepeated(owner: Owner, turn: Turn, host: ActivationHost<
     owner.state.answerTo(turn.id, turn.firstSentMs) ?? host.deletedCalls.answerTo(owner.id.key, turn);
   if (known === undefined) return false;
   const [, bytes, isDropped] = known;
-  if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
+  if (isDropped === true && turn.isSend === true) answerWhenSaved(owner, turn, Value.undefined);
+  else if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
   else if (isDropped === true) turn.fail(droppedAnswerError(host.cluster.core.limits.answerBytes), true);
   else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
   else answerWhenSaved(owner, turn, Value.fromBytes(bytes));

@@ -1,8 +1,11 @@
 import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
 import { MalformedError } from "../../../../kernel/errors/malformed.ts";
 import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
+import { Value } from "../../../../kernel/values/value.ts";
+import type { ByteLimit } from "../../../../kernel/values/value-walk.ts";
 import { thrownError } from "../../../../wire/reason.ts";
 import { attachTrace, trace, traceOf } from "../../../../wire/trace-wire.ts";
+import type { Turn } from "../../turn.ts";
 
 /** An object remembers its calls with an `id` for `KEEP_MS`: at least the last `MIN_CALLS`, and at most `MAX_CALLS`. */
 const KEEP_MS = 15_000;
@@ -137,6 +140,25 @@ function withinBytes(calls: RememberedCall[], maxBytes: number): RememberedCall[
     return call;
   });
   return newestFirst.reverse();
+}
+
+/**
+ * Returns the answer to a turn, and what to remember under its `id`. Only a call that repeats that `id` can receive the result of
+ * a send, so only that call fails if the result cannot be encoded.
+ */
+export function encodeResult(
+  { caller, id, isSend }: Turn,
+  result: unknown,
+  limit: ByteLimit,
+): { readonly answer: Value; readonly answered: RememberedCall | undefined } {
+  const isUnused = caller === undefined || (isSend === true && id === undefined);
+  try {
+    const answer = Value.encode(isUnused ? undefined : result, limit, "answer");
+    return { answer, answered: id === undefined ? undefined : [id, answer.bytes] };
+  } catch (error) {
+    if (isSend !== true || id === undefined) throw error;
+    return { answer: Value.undefined, answered: failureOf(id, error, true) };
+  }
 }
 
 /** Returns what an object remembers of a call that threw. Earlier releases take it for a dropped answer, and do not run it again. */

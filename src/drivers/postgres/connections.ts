@@ -8,6 +8,7 @@ import {
   failedInTransaction,
   LEFT_OPEN,
   OpenTransactionError,
+  type PoolEvents,
   succeededInTransaction,
   type TransactionClient,
   trackTransactions,
@@ -27,7 +28,7 @@ export interface PostgresPool {
 }
 
 /** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
-interface FullPool extends PostgresPool {
+interface FullPool extends PostgresPool, PoolEvents {
   readonly idleCount: number;
   readonly options?: { readonly max?: unknown };
   connect(): Promise<PooledClient>;

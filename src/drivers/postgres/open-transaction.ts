@@ -1,4 +1,3 @@
-import { EventEmitter } from "node:events";
 import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 
 type ReadyListener = (message: { readonly status?: string }) => void;
@@ -43,16 +42,23 @@ export async function failedInTransaction(client: TransactionClient, error: unkn
   );
 }
 
+type Subscribe = (event: "acquire", listener: (client: TransactionClient) => void) => unknown;
+
+export interface PoolEvents {
+  readonly on?: Subscribe;
+  readonly off?: Subscribe;
+}
+
 const watchedPools = new WeakSet<object>();
 
 /** For a pool whose `query` the program has replaced. It hides which connection ran a statement, so none can be discarded. */
-export function warnOfOpenTransactions(pool: object): void {
-  if (watchedPools.has(pool) || !(pool instanceof EventEmitter)) return;
+export function warnOfOpenTransactions(pool: PoolEvents): void {
+  if (watchedPools.has(pool)) return;
   watchedPools.add(pool);
-  pool.on("acquire", function check(client: TransactionClient) {
+  pool.on?.("acquire", function check(client: TransactionClient) {
     trackTransactions(client);
     if (!succeededInTransaction(client) || valueAt(client, ["readyForQuery"]) !== true) return;
-    pool.off("acquire", check);
+    pool.off?.("acquire", check);
     process.emitWarning(
       `${LEFT_OPEN} Saves can be lost with it, because pool.query has been replaced. End each transaction, or give Rollcall its own pool.`,
       { code: "ROLLCALL_POSTGRES" },

@@ -213,6 +213,11 @@ export class FlowControl {
     return isOverflowing || this.#isStalled(peer) ? peer : undefined;
   }
 
+  isStalled(node: NodeId): boolean {
+    const peer = this.#peers.get(node);
+    return peer !== undefined && this.#isStalled(peer);
+  }
+
   /** Called when a node has joined, left or opened a scope. */
   membershipChanged(): void {
     this.#audiences.clear();

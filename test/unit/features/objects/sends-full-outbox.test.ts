@@ -1,0 +1,94 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, defineObject } from "../../../../src/index.ts";
+import { type Simulation, simulate } from "../../../../src/testing.ts";
+
+const OUTBOUND_BYTES = 256 * 1_024;
+/** Together, they fill the outbox about eight times. */
+const ENTRIES = Array.from({ length: 200 }, (_, index) => index);
+
+function worldOf(sim: Simulation) {
+  const [sender, host, spare] = sim.nodes as [ClusterNode, ClusterNode, ClusterNode];
+  const handled: number[] = [];
+  const Log = defineObject("log", {
+    state: () => 0,
+    calls: {
+      async add(_self, entry: number) {
+        await sim.sleep(20);
+        handled.push(entry);
+      },
+      count: () => handled.length,
+    },
+  });
+  // Every other message is small enough to overtake a refused one.
+  const send = (entry: number, key = "audit", bytes = entry % 2 === 0 ? 20_000 : 1): void =>
+    sender.send({ object: "log", key }, { call: "add", args: [entry, new Uint8Array(bytes)] });
+  return { sim, sender, host, spare, handled, Log, send };
+}
+
+/** Runs the workload with one host, and returns the entries that were handled. */
+async function run(workload: (world: ReturnType<typeof worldOf>) => Promise<unknown>) {
+  let handled: number[] = [];
+  const logger = { debug() {}, info() {}, warn() {}, error() {} };
+  await simulate({
+    seeds: 1,
+    options: { logger, limits: { outboundBytes: OUTBOUND_BYTES } },
+    async workload(sim) {
+      const world = worldOf(sim);
+      handled = world.handled;
+      world.host.host(world.Log, { store: sim.objects });
+      await sim.sleep(500);
+      await workload(world);
+      await sim.sleep(8_000);
+    },
+  });
+  return handled;
+}
+
+test("sends to an object wait for room, ahead of later calls", async () => {
+  const handled = await run(async ({ Log, send, sender }) => {
+    for (const entry of ENTRIES) send(entry);
+    expect(await sender.object(Log, "audit", { timeoutMs: 20_000 }).count()).toBe(ENTRIES.length);
+  });
+  expect(handled).toEqual(ENTRIES);
+});
+
+test.each(["drain", "stop"] as const)("%s() delivers object sends that wait for room", async (leave) => {
+  const handled = await run(({ send, sender }) => {
+    for (const entry of ENTRIES) send(entry);
+    return sender[leave]();
+  });
+  expect(handled).toEqual(ENTRIES);
+});
+
+test("flushed() waits for object sends that wait for room", async () => {
+  await run(async ({ handled, send, sender, sim }) => {
+    for (const entry of ENTRIES) send(entry, `key ${entry % 50}`);
+    await sender.flushed();
+    await sim.sleep(300);
+    expect(handled).toHaveLength(ENTRIES.length);
+  });
+});
+
+test("a backlog larger than the outbox follows its object", async () => {
+  const handled = await run(async ({ host, Log, send, sender, sim, spare }) => {
+    for (const entry of ENTRIES) {
+      send(entry);
+      if (entry % 10 === 0) await sender.flushed();
+    }
+    spare.host(Log, { store: sim.objects });
+    await sim.sleep(100);
+    await host.drain();
+  });
+  expect(handled).toEqual(ENTRIES);
+});
+
+test("an object send larger than the outbox blocks no others", async () => {
+  const handled = await run(async ({ send, sender, sim }) => {
+    send(0);
+    send(1, "audit", OUTBOUND_BYTES);
+    send(2);
+    await sim.sleep(1);
+    expect(sender.stats().messages.undelivered).toBe(1);
+  });
+  expect(handled).toEqual([0, 2]);
+});

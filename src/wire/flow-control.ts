@@ -165,7 +165,9 @@ export class FlowControl {
       if (kind === "ackRequest") {
         this.#acksDue.set(from, position);
       } else if (peer?.window !== undefined) {
-        peer.window.confirm(position, monotonicNow(this.#options.clock));
+        const nowMs = monotonicNow(this.#options.clock);
+        peer.window.confirm(position, nowMs);
+        if (peer.first !== undefined) peer.advancedAtMs = nowMs;
         peer.silentTicks = 0;
         this.#progressed.add(peer);
       }
@@ -181,6 +183,11 @@ export class FlowControl {
       this.#waiters.push({ number: this.#lastNumber, resolve });
       this.#wakeWaiters();
     });
+  }
+
+  /** Returns when the node last read from a backlog that is queued for it. */
+  advancedAtMs(node: NodeId): number {
+    return this.#peers.get(node)?.advancedAtMs ?? Number.NEGATIVE_INFINITY;
   }
 
   /** Returns the peers with the largest queues if these total at least `minBytes`, and otherwise none. */

@@ -34,6 +34,8 @@ export class PeerQueue {
   silentTicks = 0;
   /** The last tick at which a message for this peer was refused or dropped. */
   overflowedAtTick = Number.NEGATIVE_INFINITY;
+  /** When the peer last acknowledged something while frames were queued for it. */
+  advancedAtMs = Number.NEGATIVE_INFINITY;
   #first: ListNode | undefined;
   #last: ListNode | undefined;
 

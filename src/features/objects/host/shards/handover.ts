@@ -1,6 +1,12 @@
-import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
-import type { Pid } from "../../../../kernel/ids.ts";
-import { MAX_TIMER_MS, pause } from "../../../../kernel/time/clock.ts";
+import {
+  BusClosedError,
+  LimitExceededError,
+  messageOf,
+  TimeoutError,
+} from "../../../../kernel/errors/errors.ts";
+import { nodeOfPid, type Pid } from "../../../../kernel/ids.ts";
+import { MAX_TIMER_MS, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import { isLostCall } from "../../../../runtime/calls/lost-calls.ts";
 import type { Cluster } from "../../cluster.ts";
 import { HANDOVER, type HostRequest } from "../../messages.ts";
 import type { Placement } from "../../placement.ts";
@@ -139,9 +145,8 @@ export class Handover {
     if (to === undefined || to === pid) return;
     this.#unconfirmed += records.length;
     for (const part of batchesOf(records, cluster.core.message.bytes / 2)) {
-      const question: HostRequest = [HANDOVER, shard, part];
       try {
-        await this.#send(to, question);
+        await this.#send(to, shard, part);
       } catch (error) {
         // `reportUnsent` counts these states in one warning.
         if (error instanceof BusClosedError && cluster.core.drainDeadline.isSet) return;
@@ -151,20 +156,51 @@ export class Handover {
     }
   }
 
-  /** An overloaded node refuses the message without taking the states, so retry until `callMs` has passed. */
-  async #send(to: Pid, question: HostRequest): Promise<void> {
+  /** States queue behind each other, so `callMs` counts from when the receiver last read from that queue. */
+  async #send(to: Pid, shard: number, records: HandoverRecords): Promise<void> {
     const { cluster, ownership } = this.#options;
-    const { callMs } = cluster.core.limits;
-    for (let leftMs = Math.min(callMs * ownership.moveScale, MAX_TIMER_MS); ; leftMs -= RETRY_MS) {
-      try {
-        await cluster.call(to, question, { timeoutMs: leftMs });
-        return;
-      } catch (error) {
-        const isOverload = error instanceof LimitExceededError && OVERLOAD_LIMITS.has(error.limit);
-        if (!isOverload || leftMs <= RETRY_MS) throw error;
-        await pause(cluster.core.clock, RETRY_MS);
+    const { clock, drainDeadline, limits, outbox } = cluster.core;
+    const question: HostRequest = [HANDOVER, shard, records];
+    const beganAtMs = monotonicNow(clock);
+    const callMs = limits.callMs * ownership.moveScale;
+    // Other traffic can keep the queue busy for ever. A drain has its own deadline.
+    const timeoutMs = Math.min(callMs + (drainDeadline.isSet ? MAX_TIMER_MS : limits.drainMs), MAX_TIMER_MS);
+    const leftMs = (): number => {
+      const queuedMs = Math.max(0, outbox.flow.advancedAtMs(nodeOfPid(to)) - beganAtMs);
+      return Math.floor(beganAtMs - monotonicNow(clock) + Math.min(queuedMs + callMs, timeoutMs));
+    };
+    const timeout = new AbortController();
+    const check = (): void => {
+      if (leftMs() > 0) cancel = clock.after(leftMs(), check);
+      else timeout.abort(new TimeoutError(`The handover to ${to}`, callMs));
+    };
+    let cancel = clock.after(leftMs(), check);
+    try {
+      for (;;) {
+        try {
+          await cluster.call(to, question, { timeoutMs, signal: timeout.signal });
+          return;
+        } catch (error) {
+          if (!this.#mayResend(shard, error) || leftMs() <= RETRY_MS) throw error;
+          // Each attempt encodes the states, so let a full queue shrink first, as long as the receiver reads from it.
+          do await pause(clock, RETRY_MS);
+          while (outbox.flow.bytes > limits.outboundBytes / 2 && leftMs() > callMs / 2);
+        }
       }
+    } finally {
+      cancel();
     }
+  }
+
+  /**
+   * An overloaded node has not taken the states. After a lost call it may have. A second copy then only replaces the first, unless
+   * `merge` would combine them, or the objects can already run elsewhere.
+   */
+  #mayResend(shard: number, error: unknown): boolean {
+    if (error instanceof LimitExceededError) return OVERLOAD_LIMITS.has(error.limit);
+    const { ownership, pid, placement, settings } = this.#options;
+    if (!isLostCall(error) || settings.definition.merge !== undefined) return false;
+    return ownership.owns(shard) && placement.otherOwnerOf(shard, pid) === undefined;
   }
 }
 

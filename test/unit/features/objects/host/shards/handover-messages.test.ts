@@ -15,7 +15,13 @@ function setUp(strict = false) {
   const events: unknown[] = [];
   const handover = new Handover({
     cluster: {
-      core: { clock, limits: { callMs: 300 }, message: { bytes: 2_000 } },
+      core: {
+        clock,
+        limits: { callMs: 300, drainMs: 0 },
+        outbox: { flow: { advancedAtMs: () => 0 } },
+        drainDeadline: {},
+        message: { bytes: 2_000 },
+      },
       log: { warn: ({ objects }: { objects: number }) => events.push(`lost ${objects}`) },
       memory: { fitsStoreless: (_: string, bytes: number) => bytes < 100 },
       call: async (to: string, [, , part]: [unknown, unknown, HandoverRecords]) => {

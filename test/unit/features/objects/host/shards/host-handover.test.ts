@@ -4,6 +4,7 @@ import { IdleSweeper } from "../../../../../../src/features/objects/host/idle-sw
 import { Handover } from "../../../../../../src/features/objects/host/shards/handover.ts";
 import { HandoverStates } from "../../../../../../src/features/objects/host/shards/handover-states.ts";
 import { BusClosedError } from "../../../../../../src/kernel/errors/errors.ts";
+import { VirtualClock } from "../../../../../../src/testing/virtual-clock.ts";
 import { setUpMemory, yes } from "../../eviction/memory-fakes.ts";
 import { hang } from "../host-fakes.ts";
 
@@ -19,13 +20,20 @@ function setUp({
   next = "next",
   isOwned = true,
 } = {}) {
+  const clock = new VirtualClock();
   const call = vi.fn(async (..._given: unknown[]): Promise<void> => undefined);
   const [warn, onTaken] = [vi.fn(), vi.fn()];
   const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
   const handover = new Handover({
     cluster: {
       call,
-      core: { limits: { callMs: 300 }, message: { bytes: 10_000 }, drainDeadline: { isSet: isDraining } },
+      core: {
+        clock,
+        limits: { callMs: 300, drainMs: 0 },
+        outbox: { flow: { advancedAtMs: () => 0 } },
+        message: { bytes: 10_000 },
+        drainDeadline: { isSet: isDraining },
+      },
       log: { warn },
       memory: { fitsStoreless: () => true },
     },
@@ -40,7 +48,7 @@ function setUp({
   } as never);
   const warnings = () =>
     warn.mock.calls.map(([{ objects }, message]) => `${objects}: ${message.slice(0, 15)}`);
-  return { call, handover, onTaken, table, warnings };
+  return { call, clock, handover, onTaken, table, warnings };
 }
 
 const closed = () => Promise.reject(new BusClosedError());
@@ -57,7 +65,18 @@ test.each<[string, boolean, () => Promise<void>, string[]]>([
   void handover.handOver(1, TWO, undefined);
   await new Promise(setImmediate);
   handover.reportUnsent();
-  expect([warnings(), call.mock.lastCall?.[2]]).toEqual([expected, { timeoutMs: 600 }]);
+  expect(warnings()).toEqual(expected);
+});
+
+test("a handover to a silent host ends after callMs, scaled by the concurrent moves", () => {
+  const { call, clock, handover } = setUp();
+  call.mockImplementation(hang);
+  void handover.handOver(1, TWO, undefined);
+  const options = call.mock.lastCall?.[2] as { signal: AbortSignal };
+  clock.advanceBy(599);
+  expect(options.signal.aborted).toBe(false);
+  clock.advanceBy(1);
+  expect(options.signal.aborted).toBe(true);
 });
 
 test.each([

@@ -32,6 +32,13 @@ const REFERENCE_PAGES = [
   "processes.md",
   "names.md",
   "groups.md",
+  "topics.md",
+  "presence.md",
+  "monitors.md",
+  "clashes.md",
+  "strict-names.md",
+  "singletons.md",
+  "stopping.md",
   "typed-names.md",
 ];
 
@@ -106,14 +113,15 @@ describe("the API reference", () => {
   });
 
   test("every complete program in the API reference is run by a test", () => {
-    const run = ["Stopping", "Groups, topics and presence"].map(programUnder);
+    // `simulated-samples.test.ts` runs the one about topics.
+    const run = ["Groups", "Millions of topics", "Stopping"].map(programUnder);
     expect(blocks("js")).toEqual(run);
   });
 
   test("the chat program in the API reference reports joins, messages and leaves", async () => {
-    const ann = runUnder("Groups, topics and presence", "ann");
+    const ann = runUnder("Groups", "ann");
     await ann.says("here: ann");
-    const bob = runUnder("Groups, topics and presence", "bob");
+    const bob = runUnder("Groups", "bob");
     await ann.says("* bob joined");
     bob.type("hello");
     await ann.says("bob: hello");
@@ -156,7 +164,7 @@ describe("the API reference", () => {
   });
 
   test("the API reference covers every method, option and statistic of the lease API", () => {
-    const strictNames = section("Strict names");
+    const strictNames = page("strict-names.md");
     const documented = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
     expect(documented.filter((name) => !isDocumented(name, strictNames))).toEqual([]);
     expect(Object.keys(HOLDER).filter((name) => !isField(name, strictNames))).toEqual([]);

@@ -37,12 +37,12 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["objects", "startNode("]], prints: "1; [ 'milk' ]" },
   { samples: [["names", '"lobby"']], use: 'node.call({ name: "lobby" }, 0)', prints: "worker" },
   {
-    samples: [["names", "node.singleton"]],
+    samples: [["singletons", "node.singleton"]],
     use: 'sim.sleep(9_000).then(() => node.call({ name: "crawler" }, 0)).then((done) => done > 3)',
     prints: "true",
   },
-  { samples: [["groups", "moves.broadcast"]], prints: "1" },
-  { samples: [["groups", "presence.track"]], prints: "ann" },
+  { samples: [["topics", "moves.broadcast"]], prints: "1" },
+  { samples: [["presence", "presence.track"]], prints: "ann" },
   { samples: [["channels", "startNode("]], use: SAY, prints: "ann: hi" },
   {
     samples: [["channels", '.live("list:*"']],
@@ -83,12 +83,12 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "42",
   },
   {
-    samples: [["api", "SIGINT"]],
+    samples: [["stopping", "SIGINT"]],
     given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
     prints: "up; closed: stopped",
   },
   {
-    samples: [["api", "names.watch()"]],
+    samples: [["monitors", "names.watch()"]],
     given: 'void setTimeout(() => node.names.register("lobby", worker).then(() => node.stop()), 100)',
     prints: "lobby",
   },
@@ -98,19 +98,19 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "job",
   },
   {
-    samples: [["processes", "node.monitor"]],
+    samples: [["monitors", "node.monitor"]],
     given: '{ pid: (await sim.start("b")).spawn().pid, timer: setTimeout(() => sim.kill("b"), 100) }',
     prints: "is unreachable",
   },
   {
     samples: [
       ["scaling", '"europe"'],
-      ["scaling", "presence.fetch"],
+      ["topics", "presence.fetch"],
     ],
     given: '{ id: "ann", socket: { send: console.log } }',
     prints: "hello",
   },
-  { samples: [["names", "mostOrders"]], use: 'node.call({ name: "cart" }, 0)', prints: "worker" },
+  { samples: [["clashes", "mostOrders"]], use: 'node.call({ name: "cart" }, 0)', prints: "worker" },
   {
     samples: [
       ["objects", "LIST_FULL"],

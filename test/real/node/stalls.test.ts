@@ -127,3 +127,11 @@ test("a named stall does not hide a longer one of other code", async () => {
   await node.stop();
   expect(warnings).toMatchObject([{ callback: "handler" }, { stallMs: expect.any(Number) }]);
 });
+
+test("a stall is found in a backlog of fast messages", async () => {
+  const { block, node, stalls } = await start();
+  const process = node.spawn(block);
+  for (let index = 0; index < 30; index += 1) node.send(process, index === 20 ? 1_000 : 0);
+  await node.call(process, 0);
+  expect(await stalls()).toMatchObject([{ label: "block" }]);
+});

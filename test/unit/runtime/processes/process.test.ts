@@ -392,9 +392,9 @@ test("a query builder that a handler returns runs only once", async () => {
 
 describe("the time budget of a process", () => {
   test.each([
-    [15, 2],
-    [16, 8],
-  ])("messages with %i receivers are handled %i per clock reading", (receivers, expected) => {
+    [15, 2, 5],
+    [16, 8, 2],
+  ])("messages with %i receivers are handled %i per clock reading", (receivers, expected, nth) => {
     const { spawn } = setUp();
     const now = vi.fn(() => 0);
     const readings: number[] = [];
@@ -406,8 +406,8 @@ describe("the time budget of a process", () => {
       for (const process of processes) process.deliver(delivery);
     }
     processes[0]?.runSome(new TimeBudget(now, () => {}));
-    // The first reading of a turn always covers a single callback.
-    expect(readings.filter((reading) => reading === 2)).toHaveLength(expected);
+    // The first reading of a turn always covers a single callback. So do the first four, if handlers are timed.
+    expect(readings.filter((reading) => reading === nth)).toHaveLength(expected);
   });
 
   test("queued notices all run, even if they take several slices", () => {

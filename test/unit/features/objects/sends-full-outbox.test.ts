@@ -5,6 +5,7 @@ import { type Simulation, simulate } from "../../../../src/testing.ts";
 const OUTBOUND_BYTES = 256 * 1_024;
 /** Together, they fill the outbox about eight times. */
 const ENTRIES = Array.from({ length: 200 }, (_, index) => index);
+const SLOW_LINK = { bytesPerSecond: 200_000 };
 
 function worldOf(sim: Simulation) {
   const [sender, host, spare] = sim.nodes as [ClusterNode, ClusterNode, ClusterNode];
@@ -26,12 +27,17 @@ function worldOf(sim: Simulation) {
 }
 
 /** Runs the workload with one host, and returns the entries that were handled. */
-async function run(workload: (world: ReturnType<typeof worldOf>) => Promise<unknown>) {
+async function run(
+  workload: (world: ReturnType<typeof worldOf>) => Promise<unknown>,
+  link: { bytesPerSecond?: number } = {},
+  limits: { pendingBytes?: number } = {},
+) {
   let handled: number[] = [];
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   await simulate({
     seeds: 1,
-    options: { logger, limits: { outboundBytes: OUTBOUND_BYTES } },
+    ...link,
+    options: { logger, limits: { outboundBytes: OUTBOUND_BYTES, ...limits } },
     async workload(sim) {
       const world = worldOf(sim);
       handled = world.handled;
@@ -91,4 +97,69 @@ test("an object send larger than the outbox blocks no others", async () => {
     expect(sender.stats().messages.undelivered).toBe(1);
   });
   expect(handled).toEqual([0, 2]);
+});
+
+test("G2: waiting sends keep their order if their sender stops during a move", async () => {
+  const handled = await run(
+    async ({ host, Log, send, sender, sim, spare }) => {
+      for (const entry of ENTRIES) send(entry);
+      const stopped = sender.stop();
+      await sim.sleep(500);
+      spare.host(Log, { store: sim.objects });
+      await Promise.all([host.drain(), stopped]);
+    },
+    { bytesPerSecond: 2_000_000 },
+  );
+  expect(handled.length).toBeGreaterThan(50);
+  expect(handled).toEqual(ENTRIES.slice(0, handled.length));
+});
+
+test("the backlog of one object leaves room for another", async () => {
+  const handled = await run(async ({ send }) => {
+    for (const entry of ENTRIES.slice(0, 100)) send(entry);
+    send(-2, "quiet");
+  }, SLOW_LINK);
+  expect(handled.slice(0, 50)).toContain(-2);
+});
+
+test("sends that wait for room leave memory for calls", async () => {
+  await run(
+    async ({ send, sender, sim }) => {
+      for (const entry of ENTRIES) send(entry);
+      await sim.sleep(1);
+      expect(sender.stats().pendingBytes).toBeLessThan(600_000);
+      await sender.flushed();
+    },
+    {},
+    { pendingBytes: 1_000_000 },
+  );
+});
+
+test("a lasting overload drops the excess, and delivers the rest", async () => {
+  await run(
+    async ({ handled, send, sender, sim }) => {
+      for (let entry = 0; entry < 400; entry += 1) {
+        send(entry, "audit", 20_000);
+        await sim.sleep(50);
+      }
+      const dropped = sender.stats().messages.undelivered;
+      await sim.sleep(10_000);
+      expect(handled.length).toBeGreaterThan(200);
+      expect(handled).toHaveLength(400 - dropped);
+    },
+    SLOW_LINK,
+    { pendingBytes: 3_000_000 },
+  );
+});
+
+test("sends do not wait for a hung host, so they cannot delay stop()", async () => {
+  await run(async ({ host, send, sender, sim }) => {
+    sim.pause(host);
+    for (const entry of ENTRIES) send(entry);
+    await sim.sleep(3_500);
+    expect(sender.stats().messages.undelivered).toBeGreaterThan(0);
+    const beganAtMs = sim.nowMs;
+    await sender.stop();
+    expect(sim.nowMs - beganAtMs).toBeLessThan(1_000);
+  });
 });

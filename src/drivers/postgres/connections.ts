@@ -8,7 +8,6 @@ import {
   failedInTransaction,
   LEFT_OPEN,
   OpenTransactionError,
-  type PoolEvents,
   succeededInTransaction,
   type TransactionClient,
   trackTransactions,
@@ -28,7 +27,7 @@ export interface PostgresPool {
 }
 
 /** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
-interface FullPool extends PostgresPool, PoolEvents {
+interface FullPool extends PostgresPool {
   readonly idleCount: number;
   readonly options?: { readonly max?: unknown };
   connect(): Promise<PooledClient>;

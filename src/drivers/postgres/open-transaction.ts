@@ -44,7 +44,7 @@ export async function failedInTransaction(client: TransactionClient, error: unkn
 
 type Subscribe = (event: "acquire", listener: (client: TransactionClient) => void) => unknown;
 
-export interface PoolEvents {
+interface PoolEvents {
   readonly on?: Subscribe;
   readonly off?: Subscribe;
 }
@@ -52,13 +52,14 @@ export interface PoolEvents {
 const watchedPools = new WeakSet<object>();
 
 /** For a pool whose `query` the program has replaced. It hides which connection ran a statement, so none can be discarded. */
-export function warnOfOpenTransactions(pool: PoolEvents): void {
+export function warnOfOpenTransactions(pool: object): void {
   if (watchedPools.has(pool)) return;
   watchedPools.add(pool);
-  pool.on?.("acquire", function check(client: TransactionClient) {
+  const events: PoolEvents = pool;
+  events.on?.("acquire", function check(client: TransactionClient) {
     trackTransactions(client);
     if (!succeededInTransaction(client) || valueAt(client, ["readyForQuery"]) !== true) return;
-    pool.off?.("acquire", check);
+    events.off?.("acquire", check);
     process.emitWarning(
       `${LEFT_OPEN} Saves can be lost with it, because pool.query has been replaced. End each transaction, or give Rollcall its own pool.`,
       { code: "ROLLCALL_POSTGRES" },

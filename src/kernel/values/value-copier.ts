@@ -52,7 +52,7 @@ export class ValueCopier {
       if (Array.isArray(part)) for (let at = 0; at < part.length; at += 1) note(part, at, part[at]);
       else if (isFrozen) for (const key of Object.keys(part)) note(part, key, (part as Part)[key]);
       else if (part instanceof Error)
-        for (const key of Object.getOwnPropertyNames(part)) note(part, key, (part as Part)[key]);
+        for (const key of Object.getOwnPropertyNames(part)) note(part, key, part[key as keyof Error]);
       else if (part instanceof Map || part instanceof Set) {
         const items = part instanceof Map ? [...part.keys(), ...part.values()] : [...part];
         references.set(items, undefined);

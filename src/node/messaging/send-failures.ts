@@ -18,8 +18,8 @@ import type { NodeCore } from "../core.ts";
 import type { Refusal } from "../options.ts";
 
 const ADDRESSED_TO = " The message was for ";
-/** The paths of errors that are about the address itself. */
-const ADDRESS_PATH = /^(to|group|topic)\b/;
+/** The paths of errors that are about the address or the options, to which the receiver adds nothing. */
+const MISUSE_PATH = /^(to|group|topic|options)\b/;
 
 /**
  * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
@@ -75,8 +75,8 @@ export class SendFailures {
       Object.isExtensible(error) &&
       !error.message.includes(ADDRESSED_TO)
     ) {
-      const isBadAddress = error instanceof InvalidArgumentError && ADDRESS_PATH.test(error.path);
-      const receiver = isBadAddress ? undefined : describeReceiver(to);
+      const isMisuse = error instanceof InvalidArgumentError && MISUSE_PATH.test(error.path);
+      const receiver = isMisuse ? undefined : describeReceiver(to);
       if (receiver !== undefined)
         error.message += `${error.message.endsWith(".") ? "" : "."}${ADDRESSED_TO}${receiver}.`;
       // The frames of the encoder or the outbox can fill the original stack, which then lacks the caller's line.

@@ -43,12 +43,15 @@ test.each<[string, HostReply[], unknown]>([
   for (const reply of replies) call.mockResolvedValueOnce(reply);
   const objects = new Objects({
     call,
-    clock: new VirtualClock(),
-    random: new SeededRandom("probe"),
-    roundTrips: { waitMs: () => 2_000 },
-    hosts: () => [{ pid: "p", name: "a", meta: { shards: bitsOf([]), deployment: 0, isAble: true } }],
-    watch: vi.fn(),
-    exposeGauges: vi.fn(),
+    core: {
+      clock: new VirtualClock(),
+      random: new SeededRandom("probe"),
+      roundTrips: { waitMs: () => 2_000 },
+    },
+    members: {
+      hosts: () => [{ pid: "p", name: "a", meta: { shards: bitsOf([]), deployment: 0, isAble: true } }],
+      watch: vi.fn(),
+    },
   } as never);
   const search = { steps: 1 } as never;
   expect(await objects.probe("box", "x", search)).toBeUndefined();

@@ -22,7 +22,7 @@ const CLOCK_MARGIN_MS = 5_000;
 const ARRAY_16 = 0xdc;
 
 /** Placeholder for the result of a call that has used `self.save()` but is not known to have finished. */
-export const STARTED_MARKER = new Uint8Array(0);
+export const STARTED_MARKER: Uint8Array = new Uint8Array(0);
 
 /**
  * A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again.

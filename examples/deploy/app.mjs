@@ -12,7 +12,7 @@ const host = env.HOST || "127.0.0.1";
 // Stopping takes at most the sum of these three. The container's grace period must be longer.
 const lingerMs = Number(env.LINGER_MS || 5_000);
 const closeMs = Number(env.CLOSE_MS || 5_000);
-const drainMs = Number(env.DRAIN_MS || 25_000);
+const drainMs = Number(env.DRAIN_MS || 30_000);
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),
@@ -73,17 +73,17 @@ void node.closed.then(({ kind, error }) => {
 });
 
 await signalled;
-// 1. Report "not ready", and keep serving until the load balancers have noticed.
+// Report "not ready", and keep serving until the load balancers have noticed.
 isStopping = true;
 probes.leave();
 await sleep(lingerMs);
-// 2. Finish the open requests, because a drain does not wait for calls that are made outside its handlers.
+// Finish the open requests, because a drain does not wait for calls that are made outside its handlers.
 const cutOff = setTimeout(() => server.closeAllConnections(), closeMs);
 // Only stop listening. server.close() would also cut idle connections, on which a caller may be sending right now. They end with
 // their next response, or with the keep-alive timeout that callers were told (5 s, and Node.js may wait 1 s longer).
 await once(TcpServer.prototype.close.call(server), "close");
 clearTimeout(cutOff);
-// 3. Hand the objects over. The probe port closes when the node has stopped.
+// Hand the objects over. The probe port closes when the node has stopped.
 await node.drain({ acceptMs: 1_000, deadlineMs: drainMs });
 await pool?.end();
 console.log("Drained.");

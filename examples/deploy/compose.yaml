@@ -15,9 +15,9 @@ services:
       LINGER_MS: "0"
       # With LINGER_MS, longer than the keep-alive timeout.
       CLOSE_MS: "7000"
-      DRAIN_MS: "25000"
+      DRAIN_MS: "30000"
     # Longer than LINGER_MS + CLOSE_MS + DRAIN_MS. The default is only 10 s.
-    stop_grace_period: 40s
+    stop_grace_period: 60s
     restart: on-failure
     ports:
       - "127.0.0.1::3000"

@@ -23,8 +23,8 @@ spec:
         prometheus.io/port: "4790"
         prometheus.io/path: /metrics
     spec:
-      # Longer than LINGER_MS + CLOSE_MS + DRAIN_MS (35 s), with time to leave the cluster and exit. The default is only 30 s.
-      terminationGracePeriodSeconds: 45
+      # Longer than LINGER_MS + CLOSE_MS + DRAIN_MS (40 s), with time to leave the cluster and exit. The default is only 30 s.
+      terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -59,7 +59,7 @@ spec:
             - name: CLOSE_MS
               value: "5000"
             - name: DRAIN_MS
-              value: "25000"
+              value: "30000"
           startupProbe:
             httpGet:
               path: /livez

@@ -54,13 +54,19 @@ export async function openSite(options: SiteOptions): Promise<Site> {
   addNodes(app, node, presence);
   server.on("request", servePage(page, { node: name, ports, origins }));
   app.attach(server);
+  // A node that has stopped by itself refuses to drain.
+  let isRunning = true;
+  void node.closed.then(() => {
+    isRunning = false;
+  });
   let closed: Promise<void> | undefined;
   const close = async (): Promise<void> => {
-    server.close();
     // Move the visitors to the other nodes before this one stops.
     await app.drain();
-    await node.stop();
+    server.close();
     server.closeAllConnections();
+    // A short deadline is enough, because this node runs no objects or singletons.
+    if (isRunning) await node.drain({ acceptMs: 1_000, deadlineMs: 2_000 });
   };
   return {
     closed: node.closed,

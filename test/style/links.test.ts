@@ -1,19 +1,23 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path/posix";
 import { expect, test } from "vitest";
+import { anchorOf, sectionsOf, withoutCode } from "../support/docs/markdown.ts";
 
 /** The docs that ship in the npm package. npm always includes the README and the license. */
 const INSTALLED =
   /^(docs\/[^/]+\.(md|png|svg)|docs\/guides\/[^/]+\.md|README\.md|CHANGELOG\.md|SECURITY\.md|LICENSE)$/;
 
-const PAGES = [
+const FILES = [
   ...readdirSync("."),
   ...["docs", "examples", "src"].flatMap((folder) =>
     readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) =>
       join(folder, name.replaceAll("\\", "/")),
     ),
   ),
-].filter((name) => name.endsWith(".md") && !name.includes("node_modules"));
+].filter((name) => !name.includes("node_modules"));
+
+const PAGES = FILES.filter((name) => name.endsWith(".md"));
+const ANCHORS = new Map(PAGES.map((page) => [page, sectionsOf(page).map(({ anchor }) => anchor)]));
 
 interface Link {
   readonly page: string;
@@ -21,19 +25,8 @@ interface Link {
   readonly heading: string | undefined;
 }
 
-function withoutCode(text: string): string {
-  return text.replace(/^```[\s\S]*?^```/gm, "");
-}
-
-/** Returns the anchors of a page's headings, as GitHub generates them. */
-function headingsOf(page: string): readonly string[] {
-  const headings = withoutCode(readFileSync(page, "utf8")).matchAll(/^#+ (.*)$/gm);
-  return [...headings].map(([, text = ""]) =>
-    text
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N} _-]/gu, "")
-      .replaceAll(" ", "-"),
-  );
+function isBroken({ path, heading }: Link): boolean {
+  return heading === undefined ? !existsSync(path) : !ANCHORS.get(path)?.includes(heading);
 }
 
 function linksOf(page: string): readonly Link[] {
@@ -45,15 +38,37 @@ function linksOf(page: string): readonly Link[] {
   }));
 }
 
+/** Code refers to a heading as `docs/page.md#anchor`, `"Heading" in docs/page.md` or `docs/page.md lists under Heading`. */
+function referencesOf(file: string): readonly Link[] {
+  const source = readFileSync(file, "utf8");
+  if (!source.includes(".md")) return [];
+  // A reference can continue in the next line of a comment.
+  const found = source
+    .replaceAll(/\n *(\*|\/\/|#) /g, " ")
+    .matchAll(/(?:"([^"\n]+)" in `?)?(?<![\w./-])([\w./-]+\.md)\b(?:#([\w-]+)| lists under (\w+))?/g);
+  return [...found].map(([, before, path = "", anchor, after]) => {
+    const title = before ?? after;
+    return {
+      page: file,
+      path: existsSync(join(dirname(file), path)) ? join(dirname(file), path) : path,
+      heading: title === undefined ? anchor : anchorOf(title),
+    };
+  });
+}
+
 const LINKS = PAGES.flatMap(linksOf);
 
 test("every link in the docs points to an existing file and heading", () => {
   expect(LINKS.length).toBeGreaterThan(100);
-  const broken = LINKS.filter(({ path, heading }) => {
-    if (!existsSync(path)) return true;
-    return heading !== undefined && !headingsOf(path).includes(heading);
-  });
-  expect(broken).toEqual([]);
+  expect(LINKS.filter(isBroken)).toEqual([]);
+});
+
+test("error messages, comments and alerts refer to existing pages and headings", () => {
+  const references = FILES.filter((name) => /\.(ts|m?js|json|html|yaml|conf)$/.test(name)).flatMap(
+    referencesOf,
+  );
+  expect(references.length).toBeGreaterThan(20);
+  expect(references.filter(isBroken)).toEqual([]);
 });
 
 test("docs shipped in the npm package link only to files that are also shipped", () => {

@@ -16,6 +16,7 @@ import type { Lease, StrictHolder, StrictRegisterOptions } from "../../../src/no
 import { SIMULATE_OPTIONS } from "../../../src/testing/simulate.ts";
 import { Simulation } from "../../../src/testing/simulation.ts";
 import * as testing from "../../../src/testing.ts";
+import { CORE_PAGES, samplesOf } from "../../support/docs/core-pages.ts";
 import { documentedSettings, writeDocSamples } from "../../support/docs/doc-samples.ts";
 import { defaultsIn } from "../../support/docs/documented-defaults.ts";
 import { Programs } from "../../support/docs/sample-runner.ts";
@@ -94,12 +95,12 @@ describe("the API reference", () => {
   afterEach(() => programs.end());
 
   /** Runs the program in its own cluster, because other runs on this machine may use the same program. */
-  function runUnder(heading: string, ...words: string[]): OsProcess {
+  function runUnder(heading: string): OsProcess {
     const code = programUnder(heading).replaceAll(
       "Environment()",
       `Environment({ ROLLCALL_CLUSTER: "${programs.folder}" })`,
     );
-    return programs.run(words[0] ?? "program", code, ...words);
+    return programs.run("program", code);
   }
 
   test("code fragments in the API reference compile with the documented compiler settings", async () => {
@@ -113,22 +114,9 @@ describe("the API reference", () => {
   });
 
   test("every complete program in the API reference is run by a test", () => {
-    // `simulated-samples.test.ts` runs the one about topics.
-    const run = ["Groups", "Millions of topics", "Stopping"].map(programUnder);
+    // `core-samples.test.ts` runs those of the core pages.
+    const run = [...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code), programUnder("Stopping")];
     expect(blocks("js")).toEqual(run);
-  });
-
-  test("the chat program in the API reference reports joins, messages and leaves", async () => {
-    const ann = runUnder("Groups", "ann");
-    await ann.says("here: ann");
-    const bob = runUnder("Groups", "bob");
-    await ann.says("* bob joined");
-    bob.type("hello");
-    await ann.says("bob: hello");
-    expect(bob.output).not.toContain("bob: hello");
-    bob.child.stdin?.end();
-    await ann.says("* bob left");
-    expect(await bob.ended()).toBe(0);
   });
 
   test("the API reference lists the default of every setting", () => {

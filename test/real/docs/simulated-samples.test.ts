@@ -1,6 +1,8 @@
 import { existsSync, readFileSync } from "node:fs";
+import { basename } from "node:path";
 import { transformWithOxc } from "vite";
 import { expect, test } from "vitest";
+import { CORE_PAGES, samplesOf } from "../../support/docs/core-pages.ts";
 import { Programs } from "../../support/docs/sample-runner.ts";
 
 /** A page, and a text that identifies one of its samples. */
@@ -22,7 +24,18 @@ const SAY = `new Promise((done) => {
   room.push("say", { text: "hi" });
 })`;
 
+/** Simulations cannot nest, so this omits the samples that call `simulate` themselves. */
+const CORE_SCENARIOS = CORE_PAGES.flatMap(samplesOf)
+  .filter(({ code }) => !code.includes("simulate("))
+  .map(
+    ({ page, code, output }): Scenario => ({
+      samples: [[basename(page, ".md"), code]],
+      prints: output.trimEnd().replaceAll("\n", "; "),
+    }),
+  );
+
 const SCENARIOS: readonly Scenario[] = [
+  ...CORE_SCENARIOS,
   { samples: [["../README", "// app.mjs"]], prints: "leads" },
   {
     samples: [
@@ -35,14 +48,11 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["services", "interface ServiceMeta"]], prints: "acme" },
   { samples: [["services", "OUT_OF_STOCK"]], prints: "3" },
   { samples: [["objects", "startNode("]], prints: "1; [ 'milk' ]" },
-  { samples: [["names", '"lobby"']], use: 'node.call({ name: "lobby" }, 0)', prints: "worker" },
   {
     samples: [["singletons", "node.singleton"]],
     use: 'sim.sleep(9_000).then(() => node.call({ name: "crawler" }, 0)).then((done) => done > 3)',
     prints: "true",
   },
-  { samples: [["topics", "moves.broadcast"]], prints: "1" },
-  { samples: [["presence", "presence.track"]], prints: "ann" },
   { samples: [["channels", "startNode("]], use: SAY, prints: "ann: hi" },
   {
     samples: [["channels", '.live("list:*"']],
@@ -88,9 +98,10 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "up; closed: stopped",
   },
   {
-    samples: [["monitors", "names.watch()"]],
-    given: 'void setTimeout(() => node.names.register("lobby", worker).then(() => node.stop()), 100)',
-    prints: "lobby",
+    samples: [["stopping", "probes.leave()"]],
+    given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
+    use: 'sim.settle().then(() => node.nodes().length + " node left")',
+    prints: "1 node left",
   },
   {
     samples: [["callbacks", "tenants.run"]],
@@ -98,19 +109,11 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "job",
   },
   {
-    samples: [["monitors", "node.monitor"]],
-    given: '{ pid: (await sim.start("b")).spawn().pid, timer: setTimeout(() => sim.kill("b"), 100) }',
-    prints: "is unreachable",
+    samples: [["scaling", '"europe"']],
+    use: 'node.call({ name: "checkout", scope: "europe" }, 0)',
+    prints: "worker",
   },
-  {
-    samples: [
-      ["scaling", '"europe"'],
-      ["topics", "presence.fetch"],
-    ],
-    given: '{ id: "ann", socket: { send: console.log } }',
-    prints: "hello",
-  },
-  { samples: [["clashes", "mostOrders"]], use: 'node.call({ name: "cart" }, 0)', prints: "worker" },
+  { samples: [["objects", "node.send("]], given: "{ List: hostList(node) }", prints: "2" },
   {
     samples: [
       ["objects", "LIST_FULL"],
@@ -171,7 +174,7 @@ async function run(files, given, use) {
   // Socket.IO fills its pools of random bytes at the first connection, which adds events. Round 0 is for that.
   for (const round of String(use).includes("ioClient") ? [0, 1, 2] : [1, 2]) {
     const lines = [];
-    console.log = (...values) => lines.push(format(...values));
+    console.log = (...values) => lines.push(...format(...values).split("\\n"));
     const report = await simulate({ seeds: 1, nodes: 1, setup() {}, async workload(sim) {
       const [node] = sim.nodes;
       Object.assign(globalThis, rollcall, { createChannels, createServer, z, node, worker: node.spawn(() => "worker") });

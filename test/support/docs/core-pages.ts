@@ -1,0 +1,33 @@
+import { readFileSync } from "node:fs";
+
+export const CORE_PAGES = [
+  "processes",
+  "names",
+  "groups",
+  "topics",
+  "presence",
+  "monitors",
+  "clashes",
+  "strict-names",
+].map((name) => `docs/${name}.md`);
+
+export interface CoreSample {
+  readonly page: string;
+  readonly heading: string;
+  readonly code: string;
+  readonly output: string;
+}
+
+/** Returns each `js` block that a `text` block with its output follows. */
+export function samplesOf(page: string): readonly CoreSample[] {
+  const text = readFileSync(page, "utf8");
+  const found = text.matchAll(/^```js\n((?:(?!```).)*)```\n\n```text\n(.*?)```/gms);
+  return [...found].map(({ 1: code = "", 2: output = "", index }) => {
+    const heading =
+      text
+        .slice(0, index)
+        .match(/(?<=^#+ ).*/gm)
+        ?.at(-1) ?? "";
+    return { page, heading, code, output };
+  });
+}

@@ -163,7 +163,7 @@ export interface ObjectCallOptions extends WaitingOptions {
   readonly id?: string | undefined;
   /**
    * Marks a call with an `id` as a repeat, and says how many milliseconds ago it was first sent. If the object may have forgotten
-   * the `id` since, the call fails with the outcome `unknown` and does not run.
+   * the `id` since, the call fails with the outcome `unknown` and does not run. It can still run if the state was deleted or replaced.
    */
   readonly ageMs?: number | undefined;
 }

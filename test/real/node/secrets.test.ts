@@ -225,7 +225,11 @@ test.each<Place>([
   ],
   ["a channel's schema", async (value) => Promise.reject(await validate(echoing, value, "payload"))],
 ])("the validation error for %s does not reveal the rejected data", (_, use) =>
-  expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
+  expectNoLeak(use, [
+    ...VALUES.filter((value) => !/Login|URL/.test(inspect(value))),
+    PIN,
+    { password: SECRET, check: () => SECRET },
+  ]),
 );
 
 const importLine = (line: string) => served.node.states("account").import(line);

@@ -203,11 +203,11 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.#refuse(header, "event", BINARY_REPLY.json);
       return false;
     }
+    const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
     if (isJoin && bytes > limits.joinBytes) {
       this.#refuse(header, "join", JOIN_TOO_LARGE);
       return false;
     }
-    const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
     // Parsed JSON can take twenty times the memory of its text, so the size counts wherever a message is kept.
     const weight = 1 + Math.floor(bytes / 1_024);
     const queuedMs = Math.floor(monotonicMs() - atMs);

@@ -157,7 +157,7 @@ export const OBJECTS: readonly Mutant[] = [
     600,
     "host/object-table.ts",
     "    this.refuseQueued(shard);\n",
-    "    this.refuseQueued(shard);\n    this.#handed.takeShard(shard);\n",
+    "    this.refuseQueued(shard);\n    this.handed.takeShard(shard);\n",
   ),
   defineMutant(
     "a node keeps serving strict objects after its lease expires",

@@ -5,12 +5,12 @@ import { realClock } from "../../kernel/time/real-clock.ts";
 import { isRecord, valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { isConflict, isNotPrepared } from "./errors.ts";
 import {
-  failedInTransaction,
+  isInTransaction,
   LEFT_OPEN,
+  mustDiscard,
   OpenTransactionError,
-  succeededInTransaction,
+  type PoolCounts,
   type TransactionClient,
-  trackTransactions,
   warnOfOpenTransactions,
 } from "./open-transaction.ts";
 import { PreparedStatements } from "./prepared.ts";
@@ -27,9 +27,7 @@ export interface PostgresPool {
 }
 
 /** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
-interface FullPool extends PostgresPool {
-  readonly idleCount: number;
-  readonly options?: { readonly max?: unknown };
+interface FullPool extends PostgresPool, PoolCounts {
   connect(): Promise<PooledClient>;
 }
 
@@ -60,8 +58,8 @@ const AS_TEXT = { getTypeParser: () => String };
 const PING_MS = 1_000;
 const CANCEL_REQUEST_CODE = 80_877_102;
 
-/** How many connections with an open transaction one statement may discard. PostgreSQL allows 100 connections by default. */
-const MAX_DISCARDS = 100;
+/** How many connections with an open transaction one statement may skip. PostgreSQL allows 100 connections by default. */
+const MAX_SKIPS = 100;
 
 const ignore = (): void => undefined;
 
@@ -113,35 +111,42 @@ export class Connections {
     statement: Statement,
     request: StoreRequest,
   ): Promise<unknown> {
-    for (let left = Math.min(Number(pool.options?.max) || MAX_DISCARDS, MAX_DISCARDS); ; left -= 1) {
-      try {
-        return await this.#queryOnClient(pool, statement, request);
-      } catch (error) {
-        if (!(error instanceof OpenTransactionError) || left <= 0) throw error;
+    const skipped: PooledClient[] = [];
+    try {
+      for (let left = Math.min(Number(pool.options?.max) || MAX_SKIPS, MAX_SKIPS); ; left -= 1) {
+        try {
+          return await this.#queryOnClient(pool, statement, request, skipped);
+        } catch (error) {
+          if (!(error instanceof OpenTransactionError) || left <= 0) throw error;
+        }
       }
+    } finally {
+      // The pool lends the latest released connection first, so the program's next query continues its transaction.
+      for (const client of skipped.reverse()) release(client, false);
     }
   }
 
-  /** Warns, and rolls the transaction back. Tests often run in one transaction on a pool of one, so such a pool keeps it. */
-  async #refuseTransaction(pool: FullPool, client: PooledClient): Promise<void> {
-    const isKept = Number(pool.options?.max) === 1;
+  /** Tests often run in one transaction on a pool of one, so such a pool only gets the warning. */
+  #refuseTransaction(pool: FullPool): void {
+    const isUsed = Number(pool.options?.max) === 1;
     const error = new OpenTransactionError();
-    const warning = isKept
+    const warning = isUsed
       ? `${LEFT_OPEN} The pool has max: 1, so Rollcall saves in that transaction. The saves are lost unless it commits.`
-      : `${error.message} Rollcall rolls such transactions back, and discards their connections.`;
+      : `${error.message} Rollcall saves on other connections, and discards this one if it stays idle or the pool is full.`;
     if (!this.#hasWarned) process.emitWarning(warning, { code: "ROLLCALL_POSTGRES" });
     this.#hasWarned = true;
-    if (isKept) return;
-    // Closing would also roll back, but the next try could still find its rows locked.
-    await client.query({ text: "ROLLBACK" }).catch(ignore);
-    throw error;
+    if (!isUsed) throw error;
   }
 
-  /** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
+  /**
+   * Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts.
+   * @param skipped if given, a connection in a transaction is refused, and is either discarded or added here, still checked out
+   */
   async #queryOnClient(
     pool: FullPool,
     { name, text, values }: Statement,
     request: StoreRequest,
+    skipped?: PooledClient[],
   ): Promise<unknown> {
     const { signal } = request;
     const client = await pool.connect();
@@ -154,20 +159,16 @@ export class Connections {
     // The query rejects with the same error. Without a listener, it would end the program.
     client.on("error", ignore);
     extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
-    trackTransactions(client);
     let isBroken = false;
+    let isSkipped = false;
     try {
+      if (skipped !== undefined && (await isInTransaction(client))) this.#refuseTransaction(pool);
       const isNamed = name !== undefined && (await this.#prepared.use(client, name));
       signal.throwIfAborted();
       const asText = isNamed ? { name, text, values, types: AS_TEXT } : { text, values, types: AS_TEXT };
-      const result = await client.query(asText);
-      if (succeededInTransaction(client)) await this.#refuseTransaction(pool, client);
-      return result;
+      return await client.query(asText);
     } catch (error) {
-      if (!signal.aborted && (await failedInTransaction(client, error))) {
-        isBroken = true;
-        await this.#refuseTransaction(pool, client);
-      }
+      isSkipped = error instanceof OpenTransactionError && !mustDiscard(client, pool);
       if (isNotPrepared(error)) this.#prepared.isEnabled = false;
       // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
       else isBroken = !isConflict(error);
@@ -175,8 +176,8 @@ export class Connections {
     } finally {
       if (!signal.aborted) {
         signal.removeEventListener("abort", onAbort);
-        client.off("error", ignore);
-        client.release(isBroken);
+        if (isSkipped) skipped?.push(client);
+        else release(client, isBroken);
       }
     }
   }
@@ -216,6 +217,11 @@ export class Connections {
       for (const client of suspects.filter(isConnecting)) client.connection?.stream?.destroy();
     });
   }
+}
+
+function release(client: PooledClient, isBroken: boolean): void {
+  client.off("error", ignore);
+  client.release(isBroken);
 }
 
 function isFullPool(pool: PostgresPool): pool is FullPool {

@@ -1,45 +1,86 @@
-import { valueAt } from "../../kernel/validation/unknown-fields.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
 
 type ReadyListener = (message: { readonly status?: string }) => void;
 
-export interface TransactionClient {
+interface StatusSource {
+  getTransactionStatus?(): string | null;
+}
+
+export interface TransactionClient extends StatusSource {
   /** Missing with `pg-native`. */
   readonly connection?: { on?(event: "readyForQuery", listener: ReadyListener): unknown };
-  readonly native?: { getTransactionStatus?(): string | null };
+  readonly native?: StatusSource;
+  readonly readyForQuery?: boolean;
   query(statement: { readonly text: string }): Promise<unknown>;
+}
+
+export interface PoolCounts {
+  readonly idleCount: number;
+  readonly totalCount: number;
+  readonly waitingCount: number;
+  readonly options?: { readonly max?: unknown; readonly idleTimeoutMillis?: unknown };
 }
 
 export const LEFT_OPEN = "The program returned a connection to the PostgreSQL pool inside a transaction.";
 
-/** A statement ran in a transaction of the program, and was rolled back with it. */
+/** A statement was not sent, because its connection is in a transaction of the program. */
 export class OpenTransactionError extends Error {
   constructor() {
     super(`${LEFT_OPEN} End each transaction before release(), or call release(true).`);
   }
 }
 
-const statuses = new WeakMap<TransactionClient, string | undefined>();
+const OPEN = "T";
+const FAILED = "E";
+
+interface Tracked {
+  status?: string | undefined;
+  /** When the store first skipped the connection after its latest statement. */
+  skippedAtMs?: number | undefined;
+}
+
+const clients = new WeakMap<TransactionClient, Tracked>();
 
 /** Records the status that the server sends after each statement. Older versions of `pg` do not keep it. */
-export function trackTransactions(client: TransactionClient): void {
-  if (statuses.has(client)) return;
-  statuses.set(client, undefined);
-  client.connection?.on?.("readyForQuery", ({ status }) => statuses.set(client, status));
+function track(client: TransactionClient): Tracked {
+  const known = clients.get(client);
+  if (known !== undefined) return known;
+  const tracked: Tracked = {};
+  clients.set(client, tracked);
+  client.connection?.on?.("readyForQuery", ({ status }) => {
+    tracked.status = status;
+    tracked.skippedAtMs = undefined;
+  });
+  return tracked;
 }
 
-/** Call this after a statement. Before it, the program's COMMIT may still be on its way. */
-export function succeededInTransaction(client: TransactionClient): boolean {
-  return (statuses.get(client) ?? client.native?.getTransactionStatus?.()) === "T";
+function statusOf(client: TransactionClient): string | undefined {
+  return track(client).status ?? (client.native ?? client).getTransactionStatus?.() ?? undefined;
 }
 
-/** `pg` reports an error before the status arrives, so this sends a statement, which a failed transaction refuses. */
-export async function failedInTransaction(client: TransactionClient, error: unknown): Promise<boolean> {
-  const isFromServer = valueAt(error, ["severity"]) !== undefined;
-  if (!isFromServer) return false;
-  return client.query({ text: "SELECT 1" }).then(
-    () => false,
-    (refusal: unknown) => valueAt(refusal, ["code"]) === "25P02",
-  );
+export async function isInTransaction(client: TransactionClient): Promise<boolean> {
+  const hasStatus = client.connection?.on !== undefined || client.native?.getTransactionStatus !== undefined;
+  // An empty statement fetches the status. It waits behind the program's own, such as a COMMIT that is under way.
+  if (hasStatus && (statusOf(client) === undefined || client.readyForQuery === false))
+    await client.query({ text: ";" });
+  const status = statusOf(client);
+  if (status === OPEN || status === FAILED) return true;
+  track(client).skippedAtMs = undefined;
+  return false;
+}
+
+/**
+ * A program that ran `pool.query("BEGIN")` may still commit, so its connection is discarded only if necessary. Each checkout
+ * restarts the pool's idle timer, so this applies that timeout instead.
+ */
+export function mustDiscard(client: TransactionClient, pool: PoolCounts): boolean {
+  const tracked = track(client);
+  const nowMs = monotonicNow(realClock);
+  tracked.skippedAtMs ??= nowMs;
+  const idleMs = Number(pool.options?.idleTimeoutMillis) || Number.POSITIVE_INFINITY;
+  const hasOther = pool.idleCount + Number(pool.options?.max) - pool.totalCount > pool.waitingCount;
+  return statusOf(client) === FAILED || !hasOther || nowMs - tracked.skippedAtMs >= idleMs;
 }
 
 type Subscribe = (event: "acquire", listener: (client: TransactionClient) => void) => unknown;
@@ -51,14 +92,13 @@ interface PoolEvents {
 
 const watchedPools = new WeakSet<object>();
 
-/** For a pool whose `query` the program has replaced. It hides which connection ran a statement, so none can be discarded. */
+/** For a pool whose `query` the program has replaced. It hides which connection ran a statement, so none can be skipped. */
 export function warnOfOpenTransactions(pool: object): void {
   if (watchedPools.has(pool)) return;
   watchedPools.add(pool);
   const events: PoolEvents = pool;
   events.on?.("acquire", function check(client: TransactionClient) {
-    trackTransactions(client);
-    if (!succeededInTransaction(client) || valueAt(client, ["readyForQuery"]) !== true) return;
+    if (statusOf(client) !== OPEN || client.readyForQuery !== true) return;
     events.off?.("acquire", check);
     process.emitWarning(
       `${LEFT_OPEN} Saves can be lost with it, because pool.query has been replaced. End each transaction, or give Rollcall its own pool.`,

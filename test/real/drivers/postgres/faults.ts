@@ -328,6 +328,34 @@ export function describePostgresFaults(
     expect(await read(postgresObjects(await newClient(), { table }), A)).toBe("second");
   });
 
+  test.each([
+    ["COMMIT", [{ step: 1 }, { step: 2 }]],
+    ["ROLLBACK", []],
+  ])("a save does not disturb a transaction of pool.query that ends with %s", async (end, rows) => {
+    spyOnWarnings();
+    const pool = newPool({ max: 3 });
+    const { a, store, table } = await filled(pool);
+    await pool.query(`CREATE TABLE ${table}_own (step int)`);
+    await pool.query(`BEGIN; INSERT INTO ${table}_own VALUES (1)`);
+    await store.save(A, a, 2, recordOf("second"));
+    await pool.query(`INSERT INTO ${table}_own VALUES (2); ${end}`);
+    const other = await newClient();
+    expect((await other.query(`SELECT step FROM ${table}_own ORDER BY step`)).rows).toEqual(rows);
+    expect(await read(postgresObjects(other, { table }), A)).toBe("second");
+  });
+
+  test("a busy store discards a connection that stays idle in a transaction", async () => {
+    spyOnWarnings();
+    const pool = newPool({ max: 3, idleTimeoutMillis: 300 });
+    const { store } = await filled(pool);
+    const removed = new Set();
+    pool.on("remove", (client) => removed.add(client));
+    const client = await pool.connect();
+    await client.query("BEGIN");
+    client.release();
+    while (!removed.has(client)) expect(await read(store, A)).toBe("first");
+  });
+
   test("a pool with max: 1 keeps its transaction, with a warning", async () => {
     const warn = spyOnWarnings();
     const pool = newPool({ max: 1 });

@@ -112,15 +112,21 @@ export class Connections {
     request: StoreRequest,
   ): Promise<unknown> {
     const skipped: PooledClient[] = [];
+    // A skipped transaction may hold the lock that the statement has waited for.
+    const discardSkipped = (): void => {
+      for (const client of skipped.splice(0)) release(client, true);
+    };
     try {
       for (let left = Math.min(Number(pool.options?.max) || MAX_SKIPS, MAX_SKIPS); ; left -= 1) {
         try {
           return await this.#queryOnClient(pool, statement, request, skipped);
         } catch (error) {
           if (!(error instanceof OpenTransactionError) || left <= 0) throw error;
+          request.signal.addEventListener("abort", discardSkipped);
         }
       }
     } finally {
+      request.signal.removeEventListener("abort", discardSkipped);
       // The pool lends the latest released connection first, so the program's next query continues its transaction.
       for (const client of skipped.reverse()) release(client, false);
     }
@@ -132,7 +138,7 @@ export class Connections {
     const error = new OpenTransactionError();
     const warning = isUsed
       ? `${LEFT_OPEN} The pool has max: 1, so Rollcall saves in that transaction. The saves are lost unless it commits.`
-      : `${error.message} Rollcall saves on other connections, and discards this one if it stays idle or the pool is full.`;
+      : `${error.message} Rollcall saves on other connections, and may have to roll this transaction back.`;
     if (!this.#hasWarned) process.emitWarning(warning, { code: "ROLLCALL_POSTGRES" });
     this.#hasWarned = true;
     if (!isUsed) throw error;

@@ -344,6 +344,15 @@ export function describePostgresFaults(
     expect(await read(postgresObjects(other, { table }), A)).toBe("second");
   });
 
+  test("a save that times out discards the open transaction that blocks it", async () => {
+    spyOnWarnings();
+    const pool = newPool({ max: 3, idleTimeoutMillis: 0 });
+    const { a, b, store, table } = await filled(pool);
+    await pool.query(`BEGIN; LOCK TABLE ${table}`);
+    await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
+    expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
+  });
+
   test("a busy store discards a connection that stays idle in a transaction", async () => {
     spyOnWarnings();
     const pool = newPool({ max: 3, idleTimeoutMillis: 300 });

@@ -15,6 +15,18 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
   "src/bus/embedded/limits.ts": {
     "BROKER_LIMITS.maxPayload was *": "The embedded bus refused messages that limits.messageBytes allows.",
   },
+  "src/features/objects/host/received-sends.ts": {
+    "callerOf(context)?.node was cluster.id, and is now cluster.core.self": "The same value has a new name.",
+  },
+  "src/features/objects/host/shards/sent-back-calls.ts": {
+    "this.#counts.get(queueId) was acknowledged, and is now sentBack": "The same value has a new name.",
+  },
+  "src/features/pubsub/bus/bus-route.ts": {
+    "from ?? span was name, and is now topic": "The same value has a new name.",
+  },
+  "src/features/pubsub/subscriptions.ts": {
+    "this.#byTopic.get(topic) was NONE, and is now NO_SUBSCRIPTIONS": "The same value has a new name.",
+  },
   "test/real/bus/broker.test.ts": {
     "the embedded broker answers invalid input with an error and drops only that client: an oversized payload":
       "The embedded bus now accepts 2 MB.",
@@ -22,12 +34,6 @@ export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>
   "test/real/addons/http/values.test.ts": {
     'the HTTP service rejects JSON that would lose data when parsed, and says where: "\\ud800"':
       "A lone surrogate is no longer lost, so the message is delivered.",
-  },
-  "test/real/node/secrets.test.ts": {
-    "the validation error for a value that cannot be encoded does not reveal the rejected data":
-      "Its only refused value was a string with a lone surrogate.",
-    "the validation error for a state's schema does not reveal the rejected data":
-      "Its only refused value was a string with a lone surrogate.",
   },
   "test/unit/node/strict/strict-moves.test.ts": {
     "N2: a process that takes its strict name again and again gets messages in order":

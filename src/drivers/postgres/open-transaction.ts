@@ -1,6 +1,3 @@
-import { monotonicNow } from "../../kernel/time/clock.ts";
-import { realClock } from "../../kernel/time/real-clock.ts";
-
 type ReadyListener = (message: { readonly status?: string }) => void;
 
 interface StatusSource {
@@ -19,7 +16,7 @@ export interface PoolCounts {
   readonly idleCount: number;
   readonly totalCount: number;
   readonly waitingCount: number;
-  readonly options?: { readonly max?: unknown; readonly idleTimeoutMillis?: unknown };
+  readonly options?: { readonly max?: unknown };
 }
 
 export const LEFT_OPEN = "The program returned a connection to the PostgreSQL pool inside a transaction.";
@@ -34,29 +31,15 @@ export class OpenTransactionError extends Error {
 const OPEN = "T";
 const FAILED = "E";
 
-interface Tracked {
-  status?: string | undefined;
-  /** When the store first skipped the connection after its latest statement. */
-  skippedAtMs?: number | undefined;
-}
+const statuses = new WeakMap<TransactionClient, string | undefined>();
 
-const clients = new WeakMap<TransactionClient, Tracked>();
-
-/** Records the status that the server sends after each statement. Older versions of `pg` do not keep it. */
-function track(client: TransactionClient): Tracked {
-  const known = clients.get(client);
-  if (known !== undefined) return known;
-  const tracked: Tracked = {};
-  clients.set(client, tracked);
-  client.connection?.on?.("readyForQuery", ({ status }) => {
-    tracked.status = status;
-    tracked.skippedAtMs = undefined;
-  });
-  return tracked;
-}
-
+/** From its first call on, records the status that the server sends after each statement. Older versions of `pg` do not keep it. */
 function statusOf(client: TransactionClient): string | undefined {
-  return track(client).status ?? (client.native ?? client).getTransactionStatus?.() ?? undefined;
+  if (!statuses.has(client)) {
+    statuses.set(client, undefined);
+    client.connection?.on?.("readyForQuery", ({ status }) => statuses.set(client, status));
+  }
+  return statuses.get(client) ?? (client.native ?? client).getTransactionStatus?.() ?? undefined;
 }
 
 export async function isInTransaction(client: TransactionClient): Promise<boolean> {
@@ -65,22 +48,13 @@ export async function isInTransaction(client: TransactionClient): Promise<boolea
   if (hasStatus && (statusOf(client) === undefined || client.readyForQuery === false))
     await client.query({ text: ";" });
   const status = statusOf(client);
-  if (status === OPEN || status === FAILED) return true;
-  track(client).skippedAtMs = undefined;
-  return false;
+  return status === OPEN || status === FAILED;
 }
 
-/**
- * A program that ran `pool.query("BEGIN")` may still commit, so its connection is discarded only if necessary. Each checkout
- * restarts the pool's idle timer, so this applies that timeout instead.
- */
+/** A program that ran `pool.query("BEGIN")` may still commit, so its connection is discarded only if necessary. */
 export function mustDiscard(client: TransactionClient, pool: PoolCounts): boolean {
-  const tracked = track(client);
-  const nowMs = monotonicNow(realClock);
-  tracked.skippedAtMs ??= nowMs;
-  const idleMs = Number(pool.options?.idleTimeoutMillis) || Number.POSITIVE_INFINITY;
   const hasOther = pool.idleCount + Number(pool.options?.max) - pool.totalCount > pool.waitingCount;
-  return statusOf(client) === FAILED || !hasOther || nowMs - tracked.skippedAtMs >= idleMs;
+  return statusOf(client) === FAILED || !hasOther;
 }
 
 type Subscribe = (event: "acquire", listener: (client: TransactionClient) => void) => unknown;

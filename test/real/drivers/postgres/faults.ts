@@ -353,9 +353,20 @@ export function describePostgresFaults(
     expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
   });
 
-  test("a busy store discards a connection that stays idle in a transaction", async () => {
+  test("a transaction of pool.query outlasts the pool's idle timeout beside a busy store", async () => {
     spyOnWarnings();
     const pool = newPool({ max: 3, idleTimeoutMillis: 300 });
+    const { store } = await filled(pool);
+    const transaction = async () => (await pool.query("SELECT txid_current()")).rows;
+    await pool.query("BEGIN");
+    const begun = await transaction();
+    for (const untilMs = performance.now() + 600; performance.now() < untilMs; ) await read(store, A);
+    expect(await transaction()).toEqual(begun);
+  });
+
+  test("idle_in_transaction_session_timeout ends a forgotten transaction beside a busy store", async () => {
+    spyOnWarnings();
+    const pool = newPool({ max: 3, idle_in_transaction_session_timeout: 300 });
     const { store } = await filled(pool);
     const removed = new Set();
     pool.on("remove", (client) => removed.add(client));

@@ -163,3 +163,11 @@ test("sends do not wait for a hung host, so they cannot delay stop()", async () 
     expect(sim.nowMs - beganAtMs).toBeLessThan(1_000);
   });
 });
+
+test("flushed() does not wait for the methods of object sends", async () => {
+  await run(async ({ handled, send, sender }) => {
+    for (const entry of ENTRIES.slice(0, 40)) send(entry);
+    await sender.flushed();
+    expect(handled.length).toBeLessThan(30);
+  });
+});

@@ -176,3 +176,13 @@ describe("lease-backed names", () => {
     await first;
   });
 });
+
+test("clusters that share lease servers compete for the same strict names", async () => {
+  const { failure, shells, start } = setUp("two clusters");
+  const [a, b] = [await start("a", { cluster: "staging" }), await start("b", { cluster: "production" })];
+  const { pid } = await shells.until(a.strictNames.register("x", a.spawn()));
+  expect(await failure(b.strictNames.register("x", b.spawn()))).toMatchObject({
+    code: "NAME_TAKEN",
+    holder: pid,
+  });
+});

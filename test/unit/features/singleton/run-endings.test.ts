@@ -1,0 +1,135 @@
+import { expect, test, vi } from "vitest";
+import {
+  BusClosedError,
+  CallFailedError,
+  InvalidArgumentError,
+  type SingletonRole,
+} from "../../../../src/index.ts";
+import { onThreeNodes } from "../../node/three-nodes.ts";
+
+test("a job handles one call at a time from any node, and survives a throw", () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const steps: string[] = [];
+    async function handle(message: unknown) {
+      steps.push(`begin ${message}`);
+      await sim.sleep(50);
+      steps.push(`end ${message}`);
+      if (message === "bad") throw new Error("bad");
+    }
+    const start = vi.fn(() => ({ handle }));
+    await a.singleton("job", start).ready();
+    await a.settled();
+    const [bad, good] = ["bad", "good"].map((message) => b.call({ name: "job" }, message));
+    await expect(bad).rejects.toThrow(CallFailedError);
+    await good;
+    expect([steps, start.mock.calls.length]).toEqual([["begin bad", "end bad", "begin good", "end good"], 1]);
+  }));
+
+test.each(["drain", "leave", "fail"])("after %s, a job's exit reason is normal", (how) =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const start = vi.fn((_role: SingletonRole<unknown>) => {});
+    const job = a.singleton("job", start);
+    await job.ready();
+    b.singleton("job", start);
+    await sim.sleep(100);
+    const { down } = c.monitor({ name: "job" });
+    await sim.sleep(50);
+    if (how === "fail") start.mock.calls[0]?.[0].fail(new Error("closed"));
+    else await (how === "drain" ? a.drain() : job.leave());
+    expect((await down).reason).toEqual({ kind: "normal" });
+  }),
+);
+
+test.each([
+  ["kill", false, 0, 2_000],
+  ["pause", false, 7_000, 9_500],
+  ["kill", true, 6_000, 12_000],
+] as const)("after a %s, with strict: %s, a takeover needs %i to %i ms", (fault, strict, minMs, maxMs) =>
+  onThreeNodes(async ([a, b], sim) => {
+    await a.singleton("job", () => {}, { strict }).ready();
+    const standby = b.singleton("job", () => {}, { strict });
+    await sim.sleep(500);
+    sim[fault](a);
+    await sim.sleep(minMs);
+    expect(standby.runsHere).toBe(false);
+    await sim.sleep(maxMs - minMs);
+    expect(standby.runsHere).toBe(true);
+  }),
+);
+
+test("node.stop() awaits no cleanup function, and runs only a stop that start returns late", () =>
+  onThreeNodes(async ([a], sim) => {
+    const ran: string[] = [];
+    let finishStart = () => {};
+    const hang = () => new Promise(() => ran.push("cleanup"));
+    a.singleton("cleanup", () => hang);
+    a.singleton("running", () => ({ stop: () => ran.push("stop") }));
+    a.singleton("starting", async () => {
+      await new Promise<void>((resolve) => {
+        finishStart = resolve;
+      });
+      return { stop: () => ran.push("late stop") };
+    });
+    await sim.sleep(1_000);
+    expect(await Promise.race([a.stop().then(() => "stopped"), sim.sleep(500)])).toBe("stopped");
+    finishStart();
+    await sim.sleep(10);
+    expect(ran).toEqual(["cleanup", "late stop"]);
+  }));
+
+test("a lost name aborts the job's signal, but does not run stop", () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const ran: string[] = [];
+    const job = a.singleton("job", ({ signal }) => {
+      signal.addEventListener("abort", () => ran.push("abort"));
+      return { stop: () => ran.push("stop") };
+    });
+    await job.ready();
+    await b.names.reregister("job", b.spawn());
+    await sim.sleep(100);
+    expect(ran).toEqual(["abort"]);
+  }));
+
+test.each([
+  ["is missing", {}],
+  ["throws", { stop: () => Promise.reject(new Error("broken")) }],
+  ["returns a function", { stop: () => () => {} }],
+  ["hangs", { stop: () => new Promise(() => {}) }],
+])("a drain hands over undefined if stop %s", (_how, started) =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const handed: unknown[] = [];
+    await a.singleton("job", () => ({ stop: () => "first" })).ready();
+    for (const [from, to] of [
+      [a, b],
+      [b, c],
+    ] as const) {
+      const job = to.singleton<unknown>("job", (role) => {
+        handed.push(role.handed);
+        return started;
+      });
+      await to.settled();
+      await from.drain({ deadlineMs: 2_000 });
+      await sim.eventually(() => job.runsHere);
+    }
+    expect(handed).toEqual(["first", undefined]);
+  }),
+);
+
+test("a draining node refuses singletons and families", () =>
+  onThreeNodes(async ([a]) => {
+    const drained = a.drain();
+    expect(() => a.singleton("job", () => {})).toThrow(BusClosedError);
+    expect(() => a.singletons("feed", () => {}, { keys: [] })).toThrow(BusClosedError);
+    await drained;
+  }));
+
+test("a family's name may have 256 bytes, and 501 with a key", () =>
+  onThreeNodes(async ([a]) => {
+    expect(() => a.singletons("n".repeat(257), () => {}, { keys: [] })).toThrow(InvalidArgumentError);
+    const keys = ["k".repeat(245)];
+    const family = a.singletons("n".repeat(256), () => {}, { keys: () => keys });
+    await family.refresh();
+    expect([...family.localKeys]).toEqual(keys);
+    keys.push("k".repeat(246));
+    await expect(family.refresh()).rejects.toThrow("keys[1]");
+  }));

@@ -1,0 +1,121 @@
+import { expect, test, vi } from "vitest";
+import { keepNewest, keepOldest } from "../../../../src/index.ts";
+import { onThreeNodes } from "../three-nodes.ts";
+
+test("unregister leaves the holder running, without a notice", () =>
+  onThreeNodes(async ([a, b]) => {
+    const onNotice = vi.fn();
+    const holder = a.spawn(() => "running", { onNotice });
+    await b.names.register("cart", holder.pid);
+    await b.names.unregister("cart");
+    expect([await b.call(holder.pid, 0), a.names.whereis("cart")]).toEqual(["running", undefined]);
+    expect(onNotice).not.toHaveBeenCalled();
+  }));
+
+test("registering again replaces or erases the metadata", () =>
+  onThreeNodes(async ([a]) => {
+    const holder = a.spawn();
+    await a.names.register("cart", holder, { meta: 1 });
+    expect((await a.names.register("cart", holder, { meta: 2 })).meta).toBe(2);
+    expect((await a.names.register("cart", holder)).meta).toBeUndefined();
+  }));
+
+test.each([
+  ["abort", "AbortError"],
+  ["exit", "NoSuchProcessError"],
+  ["drain", "BusClosedError"],
+  ["stop", "BusClosedError"],
+] as const)("%s rejects a waiting register with %s", (how, name) =>
+  onThreeNodes(async ([a, b], sim) => {
+    await b.names.register("mailer", b.spawn());
+    // The notice prolongs the drain, so that the node's stop is not what ends the wait.
+    const standby = a.spawn(undefined, { onNotice: () => sim.sleep(20_000) });
+    const controller = new AbortController();
+    const waiting = a.names.register("mailer", standby, {
+      wait: true,
+      timeoutMs: Infinity,
+      signal: controller.signal,
+    });
+    await sim.sleep(100);
+    if (how === "abort") controller.abort();
+    else if (how === "exit") standby.exit();
+    else void a[how]();
+    await expect(Promise.race([waiting, sim.sleep(10_000)])).rejects.toMatchObject({ name });
+  }),
+);
+
+test("a signal ends a watch of names from outside its loop", () =>
+  onThreeNodes(async ([a]) => {
+    for (const selector of [undefined, "room:1", { prefix: "room:" }]) {
+      const controller = new AbortController();
+      const events = a.names.watch(selector, { signal: controller.signal });
+      await events.next();
+      const pending = events.next();
+      controller.abort();
+      expect((await pending).done).toBe(true);
+    }
+  }));
+
+test("a returning node's name ends the new holder, with its other names and groups", () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const onNotice = vi.fn();
+    const [older, newer] = [a.spawn(), b.spawn(undefined, { onNotice })];
+    await a.names.register("cart", older);
+    await a.settled();
+    sim.pause(a);
+    await b.names.register("cart", newer, { wait: true, timeoutMs: 20_000 });
+    await b.names.register("other", newer);
+    b.groups.join("carts", newer);
+    sim.resume(a);
+    expect((await newer.exited).kind).toBe("nameClash");
+    await sim.settle();
+    expect([...b.names.list()]).toMatchObject([{ name: "cart", pid: older.pid }]);
+    expect(b.groups.count("carts")).toBe(0);
+    expect(onNotice).not.toHaveBeenCalled();
+  }));
+
+test("transfer renews registeredAt, and leaves a clash to the resolver of startNode", () => {
+  const [ofRegister, ofNode] = [vi.fn(keepNewest), vi.fn(keepOldest)];
+  return onThreeNodes(
+    async ([a, b, c], sim) => {
+      for (const name of ["early", "late"]) await a.names.register(name, a.spawn(), { resolve: ofRegister });
+      await a.names.transfer("early", a.spawn());
+      sim.partition([a], [b, c]);
+      await sim.eventually(() => a.nodes().length === 1 && b.nodes().length === 2);
+      for (const name of ["early", "late"]) await b.names.register(name, b.spawn());
+      await sim.sleep(100);
+      await a.names.transfer("late", a.spawn());
+      sim.heal();
+      await sim.settle();
+      expect([c.names.whereis("early")?.node, c.names.whereis("late")?.node]).toEqual([a.id, b.id]);
+      expect([ofRegister.mock.calls.length, ofNode.mock.calls.length]).toEqual([0, 2]);
+    },
+    { resolve: ofNode },
+  );
+});
+
+test("in a split, the clocks decide which name is oldest, not the size of a side", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    sim.partition([a], [b, c]);
+    await sim.eventually(() => a.nodes().length === 1 && b.nodes().length === 2);
+    sim.skew(b, 5_000);
+    await b.names.register("cart", b.spawn());
+    await sim.sleep(100);
+    await a.names.register("cart", a.spawn());
+    sim.heal();
+    await sim.settle();
+    expect(c.names.whereis("cart")?.node).toBe(a.id);
+  }));
+
+test("a reregister that a disconnected holder misses lasts only with keepNewest", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const names = Object.entries({ plain: {}, newest: { resolve: keepNewest } });
+    for (const [name, options] of names) await a.names.register(name, a.spawn(), options);
+    await a.settled();
+    sim.disconnect(a);
+    await sim.sleep(2_000);
+    for (const [name, options] of names) await b.names.reregister(name, b.spawn(), options);
+    sim.reconnect(a);
+    await sim.settle();
+    expect(names.map(([name]) => c.names.whereis(name)?.node)).toEqual([a.id, b.id]);
+  }));

@@ -76,7 +76,7 @@ const NO_ROOM_FOR_PARAMS = JSON.stringify({
   message: "The server has no room for the parameters of this join. Try again later.",
 });
 const PARAMS_WARNING =
-  "A join was refused, because the parameters of joins fill their share of the heap. Send smaller parameters, or raise --max-old-space-size.";
+  "A join was refused, because memory is short and the parameters of joins fill their share of the heap. Send smaller parameters, or raise --max-old-space-size.";
 const DRAINING = JSON.stringify({
   outcome: "none",
   code: "DISCONNECTED",
@@ -442,7 +442,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
   #step(input: SessionInput): readonly SessionEffect[] {
     const { paramsBytes } = this.#session;
     const effects = this.#session.step(input);
-    this.#services.joinBudget.usedBytes += this.#session.paramsBytes - paramsBytes;
+    this.#services.joinBudget.used += this.#session.paramsBytes - paramsBytes;
     return effects;
   }
 

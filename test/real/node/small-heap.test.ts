@@ -72,12 +72,15 @@ test("a long list of numbers as an object's key gets HTTP 400", async () => {
 });
 
 test.each([
-  ["strings", 20, '"€".padEnd(8_000)'],
-  ["nested values", 10, "Array(2_600).fill({})"],
+  ["strings", 40, '"€".padEnd(8_000)', true],
+  ["nested values", 10, "Array(2_600).fill({})", true],
+  ["sparse objects", 5, "Array(200).fill({ 34: { 34: { 34: { 34: { 34: 0 } } } } })", true],
+  // These fit in the heap, although their estimate exceeds the share of joins.
+  ["lists of records", 10, "Array.from({ length: 100 }, (_, id) => ({ id, v: 1 }))", false],
 ])(
   "guests who join with large %s leave room for other clients",
   { tags: "slow" },
-  async (_kind, guests, filter) => {
+  async (_kind, guests, filter, refusesGuests) => {
     const { heap, ...seen } = await run(`
     const { once } = await import("node:events");
     const { WebSocket } = await import("ws");
@@ -103,7 +106,7 @@ test.each([
     const isRefused = ({ statuses }) => statuses.includes("error");
     report({ refusesGuests: guests.some(isRefused), refusesSmall: isRefused(late), event: JSON.parse(news)[3] });
     server.close();`);
-    expect(seen).toMatchObject({ refusesGuests: true, refusesSmall: false, event: "news" });
+    expect(seen).toMatchObject({ refusesGuests, refusesSmall: false, event: "news" });
     expect(heap).toBeLessThan(0.7);
   },
 );

@@ -115,13 +115,10 @@ export class FrameQueue {
       const header = decodeHeader(frame);
       const isJoin = header.event === "phx_join";
       const paramsBytes = isJoin ? this.#paramsBytesOf(frame, bytes) : 0;
-      // Checked on arrival, because the waiting joins of many connections could fill the heap too.
-      if (this.#services.joinBudget.hasRoom(paramsBytes))
+      // Also checked on arrival, because the waiting joins of many connections could fill the heap too.
+      if (this.#admitParams(header, paramsBytes))
         this.#add({ frame, header, bytes, isJoin, paramsBytes, atMs: monotonicMs(), values: UNCOUNTED });
-      else {
-        this.#owner.refuseParams(header);
-        this.countExcess(1 + bytes / EXCESS_BYTES);
-      }
+      else this.countExcess(1 + bytes / EXCESS_BYTES);
     } catch (error) {
       this.#fail(error);
     }
@@ -187,6 +184,13 @@ export class FrameQueue {
     return typeof frame === "string" && bytes <= this.#budget.node.limits.joinBytes
       ? joinMemory(frame)
       : bytes;
+  }
+
+  /** Returns false if it has refused the join. */
+  #admitParams(header: Header, paramsBytes: number): boolean {
+    if (this.#services.joinBudget.hasRoom(paramsBytes)) return true;
+    this.#owner.refuseParams(header);
+    return false;
   }
 
   #startSlice(): void {
@@ -261,6 +265,7 @@ export class FrameQueue {
 
   /** Returns false if the frame started no work. */
   #start(arrival: Arrival, nowMs: number): boolean {
+    if (!this.#admitParams(arrival.header, arrival.paramsBytes)) return false;
     this.#budget.take(arrival, nowMs);
     if (this.#owner.process(arrival)) return true;
     this.#budget.refund(nowMs);
@@ -303,7 +308,8 @@ export class FrameQueue {
     if (arrival.header.event === "phx_leave") this.#leaveBytes += bytes;
     this.#queuedBytes += bytes;
     this.#budget.node.queuedBytes += bytes;
-    this.#services.joinBudget.usedBytes += sign * arrival.paramsBytes;
+    // A waiting join is not parsed yet. Its text takes at most two bytes for each character.
+    this.#services.joinBudget.used += sign * Math.min(arrival.paramsBytes, 2 * arrival.bytes);
   }
 
   /** Lets an upload that is larger than the queue wait in the client, as long as it moves and can still be in time. */

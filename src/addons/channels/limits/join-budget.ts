@@ -1,10 +1,14 @@
 import type { ClusterNode } from "../../../index.ts";
 import { maxHeapBytes } from "../../../kernel/memory/heap.ts";
-import { oldGenerationLimit } from "../../../kernel/memory/process-memory.ts";
+import { MemoryGauge } from "../../../kernel/memory/memory-gauge.ts";
+import { oldGenerationLimit, ProcessMemory } from "../../../kernel/memory/process-memory.ts";
 import { payloadMemory } from "../protocol/frame-scan.ts";
 
-/** The parts of the heap up to which joins are admitted. Large joins stop earlier, so that ordinary pages can still join. */
-const HEAP_SHARE = { small: 1 / 3, large: 1 / 4 } as const;
+/**
+ * Joins are admitted up to a share of the heap, and beyond it up to a pressure of the `MemoryGauge`, because the estimate is several
+ * times too high for ordinary lists. Large joins stop earlier, so that ordinary pages can still join.
+ */
+const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 1 / 2 } } as const;
 /** A few fields and a signed token fit in this. */
 const SMALL_BYTES = 2_048;
 /** A large join also counts its channel and topic. Otherwise so many joins of a few KiB would fit that those would fill the heap. */
@@ -20,20 +24,26 @@ export function joinMemory(frame: string): number {
 
 /** Limits the memory of the parameters of all joins on one node, from a join's arrival until its channel ends. */
 export class JoinBudget {
-  usedBytes = 0;
-  readonly #heapBytes = oldGenerationLimit(maxHeapBytes());
+  used = 0;
+  /** The size of the heap. */
+  readonly bytes = oldGenerationLimit(maxHeapBytes());
+  readonly #gauge = new MemoryGauge(new ProcessMemory());
+
+  constructor() {
+    this.#gauge.track(this);
+  }
 
   hasRoom(bytes: number): boolean {
-    const share = bytes <= SMALL_BYTES ? HEAP_SHARE.small : HEAP_SHARE.large;
-    return bytes === 0 || this.usedBytes + bytes <= share * this.#heapBytes;
+    const { pressure, share } = bytes <= SMALL_BYTES ? LIMITS.small : LIMITS.large;
+    return bytes === 0 || this.used + bytes <= share * this.bytes || this.#gauge.pressure < pressure;
   }
 
   /** Counts the bytes until `work` has settled. */
   holdDuring(work: PromiseLike<unknown>, bytes: number): void {
     const release = (): void => {
-      this.usedBytes -= bytes;
+      this.used -= bytes;
     };
-    this.usedBytes += bytes;
+    this.used += bytes;
     work.then(release, release);
   }
 }

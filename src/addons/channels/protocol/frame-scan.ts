@@ -10,6 +10,8 @@ export type Header = Omit<ClientMessage, "payload">;
 const HEADER_ITEMS = 4;
 const QUOTE = 0x22;
 const COMMA = 0x2c;
+const ZERO = 0x30;
+const NINE = 0x39;
 const COLON = 0x3a;
 const BRACKET = 0x5b;
 const BACKSLASH = 0x5c;
@@ -19,7 +21,7 @@ const END_BRACE = 0x7d;
 /** The depth of the fields of a payload, and more items and nested values than a call has down to there. */
 const OUTLINE = { depth: 2, parts: 16 } as const;
 /** Bytes in V8. A client chooses the keys, so each may need a hidden class of its own, or a sparse array if it is a number. */
-const PARSED = { object: 128, array: 64, key: 96, item: 24 } as const;
+const PARSED = { object: 128, array: 64, key: 96, numericKey: 232, item: 24 } as const;
 /** One such character makes V8 use two bytes for each character of a string. */
 const WIDE = /[\u0100-\uffff]|\\u/;
 
@@ -45,15 +47,19 @@ export function countValues(text: string): number {
   return values;
 }
 
-/** Estimates the memory that a frame's payload takes once it is parsed, in bytes. */
+/** Estimates the most memory that a frame's payload takes once it is parsed, in bytes. */
 export function payloadMemory(text: string): number {
   const payload = text.slice(endOfHeader(text) + 1);
   let bytes = payload.length * (WIDE.test(payload) ? 2 : 1);
+  let endsInDigit = false;
   for (let index = 0; index < payload.length; index += 1) {
     const code = payload.charCodeAt(index);
-    if (code === QUOTE) index = endOfString(payload, index);
-    else if (code === COMMA) bytes += PARSED.item;
-    else if (code === COLON) bytes += PARSED.key;
+    if (code === QUOTE) {
+      index = endOfString(payload, index);
+      const last = payload.charCodeAt(index - 1);
+      endsInDigit = last >= ZERO && last <= NINE;
+    } else if (code === COMMA) bytes += PARSED.item;
+    else if (code === COLON) bytes += endsInDigit ? PARSED.numericKey : PARSED.key;
     else if (code === BRACKET) bytes += PARSED.array;
     else if (code === BRACE) bytes += PARSED.object;
   }

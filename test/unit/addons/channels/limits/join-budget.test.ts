@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { ProcessMemory } from "../../../../../src/kernel/memory/process-memory.ts";
 import { serveWithoutSockets } from "../../../../support/channels/channels-connection.ts";
 import { Shells } from "../../../../support/clusters/shells.ts";
 import { eventually } from "../../../../support/eventually.ts";
@@ -12,6 +13,14 @@ async function serve(join: () => boolean | Promise<boolean>, limits = {}) {
   return { node, budget: services.joinBudget, ...connect() };
 }
 
+/** Fills the share of joins, and reports that this part of the memory is in use. */
+function fill(budget: { used: number; bytes: number }, fraction: number) {
+  budget.used += budget.bytes;
+  const reading = [{ usedBytes: fraction * budget.bytes, limitBytes: budget.bytes }];
+  const read = vi.spyOn(ProcessMemory.prototype, "read").mockReturnValue(reading);
+  onTestFinished(() => read.mockRestore());
+}
+
 test.each([
   ["refused", "notes:1", () => false, {}],
   ["failed", "notes:1", () => Promise.reject(new Error("no database")), {}],
@@ -21,36 +30,59 @@ test.each([
 ])("a join releases its parameters (%s)", async (_kind, topic, join, limits) => {
   const { budget, send, transport } = await serve(join, limits);
   send("1", "1", topic, "phx_join", PARAMS);
-  await eventually(() => transport.sent.length > 0 && budget.usedBytes === 0);
+  await eventually(() => transport.sent.length > 0 && budget.used === 0);
 });
 
 test("a close releases started and waiting joins", async () => {
   const { budget, connection, send } = await serve(() => true, { eventsPerSecond: 2 });
   for (let ref = 0; ref < 5; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);
-  expect(budget.usedBytes).toBeGreaterThan(20_000);
+  expect(budget.used).toBeGreaterThan(20_000);
   connection.closed();
-  await eventually(() => budget.usedBytes === 0);
+  await eventually(() => budget.used === 0);
 });
 
 test("a replaced or left join counts until its callback ends", async () => {
   const verdicts: ((verdict: boolean) => void)[] = [];
   const { budget, connection, send } = await serve(() => new Promise((resolve) => verdicts.push(resolve)));
   send("1", "1", "notes:1", "phx_join", PARAMS);
-  const eachBytes = budget.usedBytes;
+  const eachBytes = budget.used;
   send("2", "2", "notes:1", "phx_join", PARAMS);
   send("2", "3", "notes:1", "phx_leave", {});
   await eventually(() => verdicts.length === 2 && connection.channels.size === 0);
-  expect(budget.usedBytes / eachBytes).toBe(2);
+  expect(budget.used / eachBytes).toBe(2);
   for (const resolve of verdicts) resolve(true);
-  await eventually(() => budget.usedBytes === 0);
+  await eventually(() => budget.used === 0);
 });
 
 test("a full budget refuses other apps' joins, unless their parameters are tiny", async () => {
   const { budget, node } = await serve(() => true);
-  budget.usedBytes = Number.MAX_SAFE_INTEGER;
+  fill(budget, 0.8);
   const { connection, send, transport } = serveWithoutSockets(node, { name: "other" }).connect();
   send("1", "1", "room:1", "phx_join", PARAMS);
   expect(transport.take()[0]?.[4]).toMatchObject({ response: { reason: "rate limited" } });
   send("2", "2", "room:1", "phx_join", { since: "x".repeat(50), _recent: 50 });
   await eventually(() => connection.channels.has("room:1"));
+});
+
+test.each([
+  [0.55, "ok", "ok"],
+  [0.65, "error", "ok"],
+  [0.8, "error", "error"],
+])("with %s of the memory in use, a large join gets %s and a small one %s", async (fraction, ...statuses) => {
+  const { budget, send, transport } = await serve(() => true);
+  fill(budget, fraction);
+  send("1", "1", "notes:1", "phx_join", PARAMS);
+  send("2", "2", "notes:2", "phx_join", { token: "x".repeat(1_000) });
+  await eventually(() => transport.sent.length === 2);
+  expect(transport.take().map((frame) => frame[4])).toMatchObject(statuses.map((status) => ({ status })));
+});
+
+test("a waiting join is refused if memory has become short by its turn", async () => {
+  const { budget, connection, send, transport } = await serve(() => true, { eventsPerSecond: 20 });
+  for (let ref = 0; ref < 43; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);
+  const started = connection.channels.size;
+  fill(budget, 0.8);
+  await eventually(() => transport.sent.length === 43);
+  expect(started).toBeLessThan(43);
+  expect(connection.channels.size).toBe(started);
 });

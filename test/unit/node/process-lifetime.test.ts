@@ -134,3 +134,16 @@ test("a last message to a strict name can arrive after down", () =>
     await sim.sleep(200);
     expect(seen).toEqual(["down", "last"]);
   }));
+
+test.each(["gone", "unreachable"])("a late monitor reports nodeDown only if it has seen the %s node", (how) =>
+  onThreeNodes(async ([a, b], sim) => {
+    const worker = b.spawn();
+    worker.exit();
+    if (how === "gone") await sim.stop(b);
+    else sim.disconnect(b);
+    expect((await a.monitor(worker.pid).down).reason.kind).toBe("nodeDown");
+    await sim.sleep(1_000);
+    const newcomer = await sim.start("n4");
+    expect((await newcomer.monitor(worker.pid).down).reason.kind).toBe("noSuchProcess");
+  }),
+);

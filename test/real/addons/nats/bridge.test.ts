@@ -262,6 +262,35 @@ function testBridge(open: typeof connect | typeof connectV3): void {
     },
   );
 
+  test("the bridge relays another node's answer after acceptMs", { tags: "slow" }, async () => {
+    const [{ bridge, node }, other] = [await start(), await start()];
+    other.node.serve(Shop);
+    await bridge.expose(Shop, { methods });
+    const slow = ask("shop.hold");
+    await eventually(() => held.length === 1);
+    const { pid } = node.spawn(() => {});
+    const drained = node.drain({ acceptMs: 0, deadlineMs: 60_000 });
+    await eventually(() =>
+      other.node.call(pid, 0).then(
+        () => false,
+        ({ code }) => code === "NODE_DOWN",
+      ),
+    );
+    release();
+    expect(await slow).toBeNull();
+    await drained;
+    expect(log).toEqual([]);
+  });
+
+  test("a feed delivers its queued messages after acceptMs", { tags: "slow" }, async () => {
+    const { bridge, connection, node } = await start();
+    const got: unknown[] = [];
+    await bridge.feed("orders", "orders", (index) => got.push(index));
+    for (const index of range(1_000)) connection.publish("orders", String(index));
+    await node.drain({ acceptMs: 0 });
+    expect(got).toEqual(range(1_000));
+  });
+
   test("a stop unsubscribes, and leaves the connection open (guarantee B7)", async () => {
     const { bridge, connection, node } = await startShop();
     await bridge.feed("orders", "orders", () => {});

@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { fixturePerTest, next } from "./fixture.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
+import { fixturePerTest, next, receivedFrom } from "./fixture.ts";
 
 const fixture = fixturePerTest();
 
@@ -28,6 +29,25 @@ describe.concurrent("closing", () => {
     expect(await Promise.all(reasons)).toEqual(["transport close", "transport close"]);
     proxy.heal();
     await closed;
+  });
+
+  test("a Socket.IO client gets other servers' emits after acceptMs", { tags: "slow" }, async () => {
+    const [a, b] = await fixture().pair();
+    const guest = await fixture().guest(a);
+    const busy = a.node.spawn(() => next(guest.client, "finish"));
+    a.node.send(busy, 0);
+    const { pid } = a.node.spawn(() => {});
+    const drained = a.node.drain({ acceptMs: 0, deadlineMs: WAIT_TIMEOUT_MS });
+    await eventually(() =>
+      b.node.call(pid, 0).then(
+        () => false,
+        ({ code }) => code === "NODE_DOWN",
+      ),
+    );
+    b.io.emit("say", "late");
+    expect(await receivedFrom(b, guest)).toEqual([["late"]]);
+    guest.socket.emit("finish");
+    await drained;
   });
 
   test("a Socket.IO server that is closing refuses new clients", async () => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
+import { BusObserver } from "../../../support/network/bus-observer.ts";
 import { fixturePerTest, next, range, receivedFrom, roundTrip, untilServersKnown } from "./fixture.ts";
 
 const fixture = fixturePerTest();
@@ -26,6 +27,18 @@ describe.concurrent("routing", () => {
     expect(member.heard).toHaveLength(2);
     // Heartbeats still cause some traffic.
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
+  });
+
+  test("io.emit() publishes one copy for each other server", { tags: "slow" }, async () => {
+    const [a, b, c] = await fixture().trio();
+    const guests = await Promise.all([a, b, b, c].map((site) => fixture().guest(site)));
+    await using observer = await BusObserver.start(`nats://127.0.0.1:${fixture().natsPort}`);
+    const text = "an event for all";
+    a.io.emit("say", text);
+    expect(await receivedFrom(a, ...guests)).toEqual(Array(4).fill([text]));
+    await observer.flush();
+    // A slow acknowledgement causes a resend, so count the destinations.
+    expect(new Set(observer.carrying(text).map(({ subject }) => subject)).size).toBe(2);
   });
 
   test("a Socket.IO emit reaches a socket that just joined the room on another server", async () => {

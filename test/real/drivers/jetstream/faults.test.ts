@@ -3,10 +3,11 @@ import { type AddressInfo, connect as connectTo, createServer, type Socket } fro
 import { connect, type NatsConnection } from "nats";
 import { expect, test } from "vitest";
 import { ENTRIES_PER_SNAPSHOT } from "../../../../src/drivers/jetstream/limits.ts";
+import { natsBus, startNode } from "../../../../src/index.ts";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
-import { eventually, pause } from "../../../support/eventually.ts";
+import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
@@ -243,6 +244,22 @@ test.concurrent("fencing tokens keep increasing after the JetStream stream that 
   const b = new SessionClient(late, 0);
   expect(await b.open()).toMatchObject({ kind: "kept" });
   expect(await b.take("x")).toBeGreaterThan(token);
+});
+
+test.concurrent("a holder loses its strict name with the stream, and can register again", {
+  tags: "slow",
+}, async () => {
+  const servers = own(await NatsServer.start({ jetstream: true })).url;
+  const leases = jetstreamLeases({ servers, ttlMs: SHORT_TTL_MS, replicas: 1 });
+  await using node = await startNode({ cluster: "lost-stream", bus: natsBus({ servers }), leases });
+  const wait = { wait: true, timeoutMs: WAIT_TIMEOUT_MS };
+  const holder = node.spawn();
+  const { token } = await node.strictNames.register("x", holder, wait);
+  await withClient(servers, async (client) => {
+    await (await client.jetstreamManager()).streams.delete(STREAM);
+  });
+  expect(await holder.exited).toMatchObject({ kind: "leaseLost" });
+  expect((await node.strictNames.register("x", node.spawn(), wait)).token).toBeGreaterThan(token);
 });
 
 test.concurrent("a node that starts after the JetStream lease stream was compacted still learns all leases", async () => {

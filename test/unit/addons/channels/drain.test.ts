@@ -6,10 +6,11 @@ import { WebSocket } from "ws";
 import { z } from "zod";
 import { createChannels } from "../../../../src/channels.ts";
 import { connect } from "../../../../src/channels-client.ts";
-import { checked, defineObject } from "../../../../src/index.ts";
+import { type ClusterNode, checked, defineObject } from "../../../../src/index.ts";
 import { simulate } from "../../../../src/testing.ts";
 import { serveWithoutSockets } from "../../../support/channels/channels-connection.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
+import { onThreeNodes } from "../../node/three-nodes.ts";
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),
@@ -126,3 +127,36 @@ test("a draining connection refuses queued and new pushes with the outcome none"
     ["queued", "new"].map((ref) => ["1", ref, "doc", "phx_reply", refusal]),
   );
 });
+
+test("a channel's client gets other nodes' broadcasts after acceptMs", { tags: "slow" }, () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const serve = (node: ClusterNode) =>
+      createChannels(node, { connect: () => ({ id: "ann" }) }).channel("doc", {
+        join: () => true,
+        accepts: { edit: z.object({}) },
+        emits: { said: z.object({ line: z.string() }) },
+        on: { edit: () => sim.sleep(2_000) },
+      });
+    const [server, other] = [createServer(), serve(b)];
+    serve(a).attach(server);
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    const client = connect<typeof other>(
+      `http://127.0.0.1:${(server.address() as AddressInfo).port}/socket`,
+      { transport: WebSocket },
+    );
+    const heard: string[] = [];
+    client.channel("doc").on("said", ({ line }) => heard.push(line));
+    // The running push keeps the connection open.
+    const pushed = client.channel("doc").push("edit", {});
+    await sim.sleep(500);
+    const { pid } = a.spawn(() => {});
+    const drained = a.drain({ acceptMs: 0 });
+    await sim.sleep(100);
+    await expect(b.call(pid, 0)).rejects.toThrow("is draining");
+    await other.to("doc").broadcast("said", { line: "late" });
+    await Promise.all([pushed, drained]);
+    client.close();
+    server.close();
+    expect(heard).toEqual(["late"]);
+  }),
+);

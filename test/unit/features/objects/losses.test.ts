@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { defineObject } from "../../../../src/index.ts";
+import { defineObject, memoryObjects, ObjectMovedError } from "../../../../src/index.ts";
 import { onThreeNodes } from "../../node/three-nodes.ts";
 
 test("node.stop() skips onStop, and loses a state without a store", () =>
@@ -39,3 +39,65 @@ test("a retry with ageMs runs again once its deleted object has moved", () =>
     b.host(Order, { store: sim.objects });
     expect(await pay()).toBe(2);
   }));
+
+test.each(["end", "delete", "import"])(
+  "after %s discards a state, only ageMs stops a retry, until a move",
+  { tags: "slow" },
+  (how) =>
+    onThreeNodes(async ([a, b, c], sim) => {
+      let runs = 0;
+      const Order = defineObject("order", {
+        state: () => 0,
+        calls: { pay: (self) => (self.state = ++runs), remove: (self) => self.end({ forget: true }) },
+      });
+      a.host(Order, { store: sim.objects });
+      const beganAtMs = sim.nowMs;
+      const withAge = () =>
+        c.object(Order, "x", { id: "payment", ageMs: Math.ceil(sim.nowMs - beganAtMs) }).pay();
+      const withoutAge = () => c.object(Order, "y", { id: "payment" }).pay();
+      await Promise.all([withAge(), withoutAge()]);
+      for (const key of ["x", "y"]) {
+        if (how === "end") await c.object(Order, key).remove();
+        else if (how === "delete") await c.states(Order).delete(key);
+        else await c.states(Order).import(JSON.stringify({ key, state: 7 }), { overwrite: true });
+      }
+      const error = await withAge().catch((thrown) => thrown);
+      expect(error).toBeInstanceOf(ObjectMovedError);
+      expect(error.outcome).toBe("unknown");
+      expect(await withoutAge()).toBe(3);
+      await a.drain();
+      b.host(Order, { store: sim.objects });
+      expect(await withAge()).toBe(4);
+    }),
+);
+
+test.each([
+  ["stop", 0],
+  ["drain", 1],
+] as const)("%s() during a save runs self.after %i times", { tags: "slow" }, (leave, times) =>
+  onThreeNodes(async ([a, b], sim) => {
+    const effect = vi.fn();
+    const Counter = defineObject("counter", {
+      state: () => 0,
+      calls: {
+        add(self) {
+          self.state += 1;
+          self.after(effect);
+        },
+      },
+      reads: { count: (state) => state },
+    });
+    const store = memoryObjects();
+    const save = store.save.bind(store);
+    a.host(Counter, { store });
+    await b.object(Counter, "x").count();
+    // The store keeps the state at once, but confirms it late.
+    store.save = (...args) => save(...args).finally(() => sim.sleep(500));
+    b.send({ object: "counter", key: "x" }, { call: "add", args: [] });
+    await sim.sleep(100);
+    await a[leave]();
+    b.host(Counter, { store });
+    await sim.sleep(1_000);
+    expect([await b.object(Counter, "x").count(), effect.mock.calls.length]).toEqual([1, times]);
+  }),
+);

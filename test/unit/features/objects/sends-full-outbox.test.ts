@@ -75,6 +75,22 @@ test("flushed() waits for object sends that wait for room", async () => {
   });
 });
 
+test("flushed() skips waiting object sends during a disconnect", { tags: "slow" }, async () => {
+  const entries = ENTRIES.slice(0, 50);
+  const handled = await run(async ({ handled, send, sender, sim }) => {
+    sim.disconnect(sender);
+    await sim.sleep(10);
+    for (const entry of entries) send(entry, `key ${entry}`);
+    const flushed = sender.flushed();
+    await sim.sleep(200);
+    sim.reconnect(sender);
+    await flushed;
+    await sim.sleep(300);
+    expect(handled.length).toBeLessThan(40);
+  }, SLOW_LINK);
+  expect(handled).toHaveLength(entries.length);
+});
+
 test("a backlog larger than the outbox follows its object", async () => {
   const handled = await run(async ({ host, Log, send, sender, sim, spare }) => {
     for (const entry of ENTRIES) {

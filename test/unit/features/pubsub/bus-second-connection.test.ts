@@ -98,6 +98,21 @@ test("messages that the sender's goodbye overtakes are delivered", async () => {
   expect(got).toEqual(["last"]);
 });
 
+test("a process's last broadcast can arrive after down", async () => {
+  const { shells, a, b, got } = await setUp("down");
+  const onA = createPubSub(a, { routing: "bus" });
+  const worker = a.spawn();
+  void b.monitor(worker.pid).down.then(() => got.push("down"));
+  await shells.until(a.settled());
+  const end = shells.network.clog("a2", "b", 500);
+  onA.broadcast("x", "last");
+  await shells.run(100);
+  worker.exit();
+  await shells.run(600);
+  end();
+  expect(got).toEqual(["down", "last"]);
+});
+
 test("Rollcall's own flushes do not wait for stalled topics", async () => {
   const { shells, a } = await setUp("stalled");
   createPubSub(a, { routing: "bus" });

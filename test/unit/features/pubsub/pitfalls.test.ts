@@ -1,5 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { createPresence, createPubSub, InvalidArgumentError } from "../../../../src/index.ts";
+import {
+  type ClusterNode,
+  createPresence,
+  createPubSub,
+  InvalidArgumentError,
+} from "../../../../src/index.ts";
 import { ROUTINGS } from "../../../support/routings.ts";
 import { onThreeNodes } from "../../node/three-nodes.ts";
 
@@ -30,6 +35,39 @@ describe.each(ROUTINGS)("with %s routing", (routing) => {
       expect((await messages.next()).value).toBe("after");
       expect(b.stats().topicGaps).toBe(routing === "bus" ? 1 : 0);
     }));
+
+  test("three deployments switch the routing, and lose no broadcast or presence", { tags: "slow" }, () =>
+    onThreeNodes(async (nodes, sim) => {
+      const old = { routing };
+      const next = { name: "next", routing: routing === "bus" ? "table" : "bus" } as const;
+      /** Subscribes and tracks through each pub-sub, but broadcasts and reads through the first. */
+      function deploy(node: ClusterNode, release: (typeof old)[]) {
+        const heard: unknown[] = [];
+        const [first = expect.unreachable()] = release.map((options) => {
+          const pubsub = createPubSub(node, options);
+          const presence = createPresence(pubsub);
+          pubsub.subscribe("room", (message) => void heard.push(message));
+          presence.track(node.spawn(), "room", node.name);
+          return { pubsub, presence };
+        });
+        return { node, heard, ...first };
+      }
+      const sites = nodes.map((node) => deploy(node, [old]));
+      const names = nodes.map(({ name }) => name);
+      for (const release of [[old, next], [next, old], [next]])
+        for (const [index, replaced] of sites.entries()) {
+          await sim.stop(replaced.node);
+          sites[index] = deploy(await sim.start(replaced.node.name), release);
+          for (const { node } of sites) await node.settled();
+          for (const { node, pubsub } of sites) pubsub.broadcast("room", node.name);
+          await sim.sleep(100);
+          for (const { heard, presence } of sites) {
+            expect(heard.splice(0).sort()).toEqual(names);
+            expect(Object.keys(presence.list("room")).sort()).toEqual(names);
+          }
+        }
+    }),
+  );
 
   test("presence takes only string keys, and sends subscribers no events", () =>
     onThreeNodes(async ([a, b]) => {

@@ -300,6 +300,28 @@ describe.each([3, 5, 7])("recovery after most of %i lease servers restart", (ser
     expect(world.granted(asked).token).toBeGreaterThan(token);
   });
 
+  test.each([
+    [59_000, true],
+    [90_000, false],
+  ])("after an outage of 60 s, tokens outgrow a clock skew of %i ms: %s", (skewMs, isHigher) => {
+    const world = new LeaseScenario({ servers, nodes: 1 });
+    world.advanceTimeBy(1_000);
+    const a = world.node(0);
+    a.clock.stepWall(skewMs);
+    // The servers that keep running must not see the token.
+    for (let server = majority; server < servers; server += 1) world.cutLink(a, server);
+    world.advanceTimeBy(TTL_MS);
+    const { token } = world.take(a, "x");
+    a.crash();
+    const b = world.startNode();
+    for (let server = 0; server < majority; server += 1) world.cutLink(b, server);
+    world.advanceTimeBy(60_000);
+    restart(world, majority, "lost");
+    for (let server = 0; server < majority; server += 1) world.healLink(b, server);
+    const next = world.granted(world.acquire(b, "x", { wait: true, timeoutMs: 2 * TTL_MS }));
+    expect(next.token > token).toBe(isHigher);
+  });
+
   test("a silent server blocks recovery until it reports its token", () => {
     const [world, token] = withHighToken();
     restart(world, servers - 1, "lost");

@@ -97,6 +97,29 @@ test("a node warns of the messages that it had queued for a killed node", async 
   expect(warnings).toMatchObject([{ reason: "nodeDown" }]);
 });
 
+test.each([
+  [9_000, ["work"], []],
+  [11_500, [], [{ reason: "nodeDown" }]],
+])("queued messages last for busGraceMs: an outage of %i ms", async (outageMs, delivered, expected) => {
+  const got: unknown[] = [];
+  const warnings = await warningsOf(async (sim, a, b) => {
+    const worker = b.spawn((message) => got.push(message));
+    await b.names.register("worker", worker);
+    b.groups.join("workers", worker);
+    await b.settled();
+    const lookUp = () => [a.names.whereis("worker")?.pid, a.groups.count("workers")];
+    for (const node of [a, b]) sim.disconnect(node);
+    await sim.sleep(10);
+    expect(lookUp()).toEqual([worker.pid, 1]);
+    a.send({ name: "worker" }, "work");
+    await sim.sleep(outageMs);
+    sim.heal();
+    await sim.sleep(3_000);
+    expect(lookUp()).toEqual([worker.pid, 1]);
+  });
+  expect([got, warnings]).toMatchObject([delivered, expected]);
+});
+
 test("a node that stops without the bus logs how many sends it drops", async () => {
   const warnings = await warningsOf(async (sim, a, b) => {
     const { pid } = b.spawn(() => {});

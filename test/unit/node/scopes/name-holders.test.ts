@@ -119,3 +119,10 @@ test("a reregister that a disconnected holder misses lasts only with keepNewest"
     await sim.settle();
     expect(names.map(([name]) => c.names.whereis(name)?.node)).toEqual([a.id, b.id]);
   }));
+
+test("names are case-sensitive, and their limit counts bytes", () =>
+  onThreeNodes(async ([a]) => {
+    for (const name of ["a", "A", "é".repeat(256)]) await a.names.register(name, a.spawn());
+    expect(a.names.whereis("a")?.pid).not.toBe(a.names.whereis("A")?.pid);
+    await expect(a.names.register(`${"é".repeat(256)}x`, a.spawn())).rejects.toThrow("512");
+  }));

@@ -257,3 +257,22 @@ test.each(["same", undefined])(
     expect(socket.control.map(({ event }) => event)).toEqual(["heartbeat"]);
   },
 );
+
+test.each(["reconnect()", "a lost connection"])(
+  "a handle resends its params for the next user after %s",
+  async (how) => {
+    const { client, accept } = scripted();
+    client.channel("a", { invite: "for ann" }).subscribe(ignore);
+    client.live("b", { invite: "for ann" }).subscribe(ignore);
+    client.channel("c", { invite: "for ann" }).subscribe(ignore);
+    const first = await accept({ login: "ann.1" });
+    if (how === "reconnect()") client.reconnect();
+    else first.close();
+    client.channel("c", { invite: "for bob" });
+    expect((await accept({ login: "bob.2" })).sent("phx_join")).toMatchObject([
+      { topic: "a", payload: { invite: "for ann" } },
+      { topic: "b", payload: { invite: "for ann" } },
+      { topic: "c", payload: { invite: "for bob" } },
+    ]);
+  },
+);

@@ -1,8 +1,9 @@
-import { describe, expect, expectTypeOf, test } from "vitest";
+import { describe, expect, expectTypeOf, test, vi } from "vitest";
 import {
   type ClusterNode,
   defineNames,
   type KeyedRole,
+  keepNewest,
   type SingletonFamily,
   type SingletonsOptions,
 } from "../../../../../src/index.ts";
@@ -362,6 +363,23 @@ test("a definition's literal answers need no cast", () =>
     await a.singletons(Link, () => ({ handle: () => ({ state: "up" }) }), { keys: ["x"] }).refresh();
     expect(await a.names.of(Link).call("x", 1)).toEqual({ state: "up" });
   }));
+
+test("a family ignores its definition's resolve in a clash", () =>
+  run(
+    async (sim, [a, b]) => {
+      const resolve = vi.fn(keepNewest);
+      const Feed = defineNames("feed", { resolve });
+      const hosts = [a, b].map((node) => node.singletons(Feed, () => ({}), { keys: ["x"] }));
+      const running = () => hosts.flatMap(({ localKeys }) => localKeys).length;
+      await sim.eventually(() => running() === 1);
+      sim.partition([a], [b]);
+      await sim.eventually(() => running() === 2);
+      sim.heal();
+      await sim.eventually(() => running() === 1);
+      expect(resolve).not.toHaveBeenCalled();
+    },
+    { nodes: 2 },
+  ));
 
 test("J2: a slow older list does not replace a newer one", () =>
   run(async (sim, [a]) => {

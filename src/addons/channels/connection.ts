@@ -9,6 +9,7 @@ import type { ChannelOwner } from "./channel/channel-types.ts";
 import { monotonicMs, systemClock, wallMs } from "./clock-and-random.ts";
 import { ConnectionBudget, type NodeBudget } from "./limits/budgets.ts";
 import { type Arrival, FrameQueue, type FrameQueueOwner } from "./limits/frame-queue.ts";
+import { measureJoin } from "./limits/join-budget.ts";
 import { decodeOutline, type Header, type Incoming } from "./protocol/frame-scan.ts";
 import type { ClientMessage, Frame } from "./protocol/messages.ts";
 import { errorReply, type Reply } from "./protocol/reply.ts";
@@ -195,7 +196,7 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
     return this.#budget.takeDiscarded(bytes);
   }
 
-  process({ atMs, bytes, frame, header, isJoin, paramsBytes, values }: Arrival): boolean {
+  process({ atMs, bytes, frame, header, isJoin, paramsBytes: estimatedBytes, values }: Arrival): boolean {
     if (this.#closeIfExpired()) return true;
     const { limits } = this.#services;
     if (typeof frame !== "string") {
@@ -203,7 +204,9 @@ export class ClientConnection implements ChannelOwner, FrameQueueOwner {
       this.#refuse(header, "event", BINARY_REPLY.json);
       return false;
     }
+    const measured = measureJoin(frame, estimatedBytes);
     const { event, joinRef, payload, ref, topic } = decodeText(frame, limits.payloadDepth);
+    const paramsBytes = measured?.() ?? estimatedBytes;
     if (isJoin && bytes > limits.joinBytes) {
       this.#refuse(header, "join", JOIN_TOO_LARGE);
       return false;

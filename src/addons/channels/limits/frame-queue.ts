@@ -33,7 +33,7 @@ export interface Arrival {
   readonly header: Header;
   readonly bytes: number;
   readonly isJoin: boolean;
-  /** How much a join counts against the node's `JoinBudget`. */
+  /** The most that a join counts against the node's `JoinBudget`. */
   readonly paramsBytes: number;
   readonly atMs: number;
   /** Counted only when the frame is next, so that a refused one costs less. */

@@ -1,12 +1,13 @@
 import type { ClusterNode } from "../../../index.ts";
-import { maxHeapBytes } from "../../../kernel/memory/heap.ts";
+import { IS_BUN } from "../../../kernel/environment/runtime.ts";
+import { heapUse, maxHeapBytes } from "../../../kernel/memory/heap.ts";
 import { MemoryGauge } from "../../../kernel/memory/memory-gauge.ts";
 import { oldGenerationLimit, ProcessMemory } from "../../../kernel/memory/process-memory.ts";
 import { payloadMemory } from "../protocol/frame-scan.ts";
 
 /**
- * Joins are admitted up to a share of the heap, and beyond it up to a pressure of the `MemoryGauge`, because the estimate is several
- * times too high for ordinary lists. Large joins stop earlier, so that ordinary pages can still join.
+ * Joins are admitted up to a share of the heap, and beyond it up to a pressure of the `MemoryGauge`. Large joins stop earlier,
+ * so that ordinary pages can still join.
  */
 const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 1 / 2 } } as const;
 /** A few fields and a signed token fit in this. */
@@ -15,11 +16,29 @@ const SMALL_BYTES = 2_048;
 const CHANNEL_BYTES = 4_096;
 /** Enough for the parameters that Rollcall's client adds. Like the channel itself, it is bounded by `sockets` and `channels`. */
 const FREE_BYTES = 512;
+/** A channel can keep both the parsed parameters and the output of their schema. */
+const COPIES = 2;
 
-/** What a join's frame counts against the budget. */
+/** The most that a join's frame counts against the budget. */
 export function joinMemory(frame: string): number {
   const bytes = Math.max(0, payloadMemory(frame) - FREE_BYTES);
   return bytes <= SMALL_BYTES ? bytes : bytes + CHANNEL_BYTES;
+}
+
+/**
+ * Call this just before a join is parsed, and its result just after, to get what the join counts against the budget. The estimate
+ * assumes that no two objects share a hidden class, so it is several times too high for a list of records.
+ */
+export function measureJoin(frame: string, estimatedBytes: number): (() => number) | undefined {
+  // Bun does not report each allocation.
+  if (estimatedBytes <= SMALL_BYTES || IS_BUN) return undefined;
+  const beforeBytes = heapUse().used_heap_size;
+  return () => {
+    const grownBytes = heapUse().used_heap_size - beforeBytes;
+    // A garbage collection has spoiled the measurement.
+    if (grownBytes <= 0) return estimatedBytes;
+    return Math.min(estimatedBytes, COPIES * Math.max(grownBytes, frame.length) + CHANNEL_BYTES);
+  };
 }
 
 /** Limits the memory of the parameters of all joins on one node, from a join's arrival until its channel ends. */

@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
+import { joinMemory } from "../../../../../src/addons/channels/limits/join-budget.ts";
 import { ProcessMemory } from "../../../../../src/kernel/memory/process-memory.ts";
 import { serveWithoutSockets } from "../../../../support/channels/channels-connection.ts";
 import { Shells } from "../../../../support/clusters/shells.ts";
@@ -85,4 +86,14 @@ test("a waiting join is refused if memory has become short by its turn", async (
   await eventually(() => transport.sent.length === 43);
   expect(started).toBeLessThan(43);
   expect(connection.channels.size).toBe(started);
+});
+
+test("lists of records count far less than their estimate", async () => {
+  const { budget, send, transport } = await serve(() => true);
+  const params = { items: Array.from({ length: 100 }, (_, id) => ({ id, version: 1 })) };
+  for (let ref = 0; ref < 30; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", params);
+  await eventually(() => transport.sent.length === 30);
+  const estimatedBytes = joinMemory(JSON.stringify([1, 1, "notes:1", "phx_join", params]));
+  expect(budget.used / 30).toBeLessThan(0.6 * estimatedBytes);
+  expect(budget.used / 30).toBeGreaterThan(8_000);
 });

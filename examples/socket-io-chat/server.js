@@ -30,6 +30,7 @@ io.on("connection", (socket) => {
 
 for (const signal of ["SIGINT", "SIGTERM"])
   process.on(signal, async () => {
+    setTimeout(() => httpServer.closeAllConnections(), 5_000).unref();
     await io.close(); // first: it hands the sessions to another server
     await node.drain({ acceptMs: 1_000 });
   });

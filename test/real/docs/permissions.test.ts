@@ -50,3 +50,14 @@ test("the documented NATS permissions let nodes work, and prevent impersonation"
     await server[Symbol.asyncDispose]();
   }
 });
+
+test("nodes with generated names can share a NATS user whose permissions have a wildcard", async () => {
+  const config = `authorization: { users: [ { user: "web", password: "p", ${permissionsOf("*")} } ] }`;
+  await using server = await NatsServer.start({ config });
+  const bus = () => natsBus({ servers: `nats://127.0.0.1:${server.port}`, user: "web", pass: "p" });
+  await using first = await startNode({ cluster: "shared", bus: bus() });
+  await using second = await startNode({ cluster: "shared", bus: bus() });
+  const echo = first.spawn((message) => message);
+  await second.names.register("echo", echo);
+  expect(await second.call({ name: "echo" }, "hello")).toBe("hello");
+});

@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { io as connect, type Socket } from "socket.io-client";
 import { afterAll, beforeAll, test } from "vitest";
 import { Programs } from "../../support/docs/sample-runner.ts";
@@ -80,4 +81,18 @@ test.concurrent("the first Socket.IO program in the docs runs as printed", async
   expect(bob.said).toEqual(["hello"]);
   for (const { server } of [ann, bob]) server.signal("SIGINT");
   expect(await Promise.all([ann.server.ended(), bob.server.ended()])).toEqual([0, 0]);
+});
+
+test.concurrent("the Socket.IO chat example shuts down beside a silent connection", { tags: "slow" }, async ({
+  expect,
+  onTestFinished,
+}) => {
+  await using ann = await serve("examples/socket-io-chat/server.js", "silent");
+  await connected(ann.client);
+  const silent = createConnection(Number(new URL(ann.url).port), "127.0.0.1").on("error", () => {});
+  onTestFinished(() => void silent.destroy());
+  // The server accepts connections in order, so it has the silent one when this is answered.
+  await fetch(ann.url);
+  ann.server.signal("SIGTERM");
+  expect(await ann.server.ended()).toBe(0);
 });

@@ -150,8 +150,8 @@ describe("a lease request without a majority", () => {
     script.reply(2, "release", RELEASED);
     script.advance(Math.ceil(requestMs));
     script.advance(SOON_MS);
-    const first = unanswered(script, "acquire").indexOf(1);
-    script.vote(first, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 1 });
+    for (const server of [0, 1, 2])
+      script.vote(server, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 1 });
     script.advance(2_000);
     expect(refusals(script)).toEqual([{ kind: "timeout" }]);
   });

@@ -144,7 +144,7 @@ describe("lease client", () => {
     // The holder query gets no answer.
     script.advance(800);
     script.advance(70);
-    expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
+    expect([0, 1, 2].map((server) => script.open(server, "acquire").length)).toEqual([1, 1, 1]);
   });
 
   test("a wiped lease server with a long uptime is not mistaken for one that was never used", () => {

@@ -61,3 +61,21 @@ test("a node that is cut off lists only its own strict names", () =>
     const { holders, unanswered } = await a.strictNames.list();
     expect([[...holders.keys()], unanswered]).toEqual([[a.name], []]);
   }));
+
+test("a node's first request finds a name taken although its holder is cut off from the other nodes", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const lease = await a.strictNames.register("billing", a.spawn());
+    sim.partition([a], [b, c]);
+    await sim.sleep(15_000);
+    await expect(b.strictNames.register("billing", b.spawn())).rejects.toBeInstanceOf(NameTakenError);
+    expect(await c.strictNames.withLock("billing", () => "ran", { ifAvailable: true })).toBeUndefined();
+    await expect(b.call({ strictName: "billing" }, "who?")).rejects.toMatchObject({ code: "NODE_DOWN" });
+    expect(lease.isHeld()).toBe(true);
+  }));
+
+test("the last of three nodes still gets names and locks", () =>
+  onThreeNodes(async ([a, b, c]) => {
+    await Promise.all([a.drain(), b.drain()]);
+    expect(await c.names.register("lobby", c.spawn())).toMatchObject({ node: c.id });
+    expect(await c.strictNames.withLock("billing", () => "ran")).toBe("ran");
+  }));

@@ -72,15 +72,16 @@ test("a long list of numbers as an object's key gets HTTP 400", async () => {
 });
 
 test.each([
-  ["strings", 40, '"€".padEnd(8_000)', true],
-  ["nested values", 10, "Array(2_600).fill({})", true],
-  ["sparse objects", 5, "Array(200).fill({ 34: { 34: { 34: { 34: { 34: 0 } } } } })", true],
+  ["strings", 40, '{ filter: "€".padEnd(8_000) }', true],
+  ["nested values", 10, "{ filter: Array(2_600).fill({}) }", true],
+  ["sparse objects", 5, "{ filter: Array(200).fill({ 34: { 34: { 34: { 34: { 34: 0 } } } } }) }", true],
   // These fit in the heap, although their estimate exceeds the share of joins.
-  ["lists of records", 10, "Array.from({ length: 100 }, (_, id) => ({ id, v: 1 }))", false],
+  ["lists of records", 10, "{ items: Array.from({ length: 100 }, (_, id) => ({ id, v: 1 })) }", false],
+  ["numbers as keys", 40, "{ 1000: 1, 2400: 1 }", false],
 ])(
   "guests who join with large %s leave room for other clients",
   { tags: "slow" },
-  async (_kind, guests, filter, refusesGuests) => {
+  async (_kind, guests, params, refusesGuests) => {
     const { heap, ...seen } = await run(`
     const { once } = await import("node:events");
     const { WebSocket } = await import("ws");
@@ -100,7 +101,7 @@ test.each([
       });
     });
     const early = await visit(1, {});
-    const guests = await Promise.all(Array.from({ length: ${guests} }, () => visit(100, { filter: ${filter} })));
+    const guests = await Promise.all(Array.from({ length: ${guests} }, () => visit(100, ${params})));
     const late = await visit(100, { token: "x".repeat(1_000) });
     const [[news]] = await Promise.all([once(early.socket, "message"), app.to("room:0").broadcast("news", {})]);
     const isRefused = ({ statuses }) => statuses.includes("error");

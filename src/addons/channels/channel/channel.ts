@@ -71,7 +71,11 @@ export class Channel implements ChannelView {
   #cancelTimer: Cancel | undefined;
 
   constructor(services: Services, owner: ChannelOwner, match: Match<Definition>, join: ClientMessage) {
-    const { _recent, _version, ...params } = isPlainObject(join.payload) ? join.payload : {};
+    const params: Record<string, unknown> = isPlainObject(join.payload) ? join.payload : {};
+    const { _recent, _version } = params;
+    // A copy would escape the join budget: for the key "1000", V8 gives it an array of 12 kB.
+    delete params["_recent"];
+    delete params["_version"];
     this.services = services;
     this.owner = owner;
     this.user = owner.user;

@@ -16,7 +16,7 @@ const SMALL_BYTES = 2_048;
 const CHANNEL_BYTES = 4_096;
 /** Enough for the parameters that Rollcall's client adds. Like the channel itself, it is bounded by `sockets` and `channels`. */
 const FREE_BYTES = 512;
-/** A channel can keep both the parsed parameters and the output of their schema. */
+/** A `join` callback may keep its own copy of the parameters, such as a schema's output. */
 const COPIES = 2;
 
 /** The most that a join's frame counts against the budget. */

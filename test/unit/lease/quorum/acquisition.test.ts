@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { ITEMS_PER_REQUEST, POLL_MS } from "../../../../src/lease/limits.ts";
-import { type LeaseReply, makeSessionId } from "../../../../src/lease/requests.ts";
+import { type LeaseReply, makeSessionId, ownerOf } from "../../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../../src/lease/settings.ts";
 import { ScriptedQuorum } from "./scripted-quorum.ts";
 import {
@@ -154,6 +154,24 @@ describe("a lease request without a majority", () => {
       script.vote(server, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 1 });
     script.advance(2_000);
     expect(refusals(script)).toEqual([{ kind: "timeout" }]);
+  });
+
+  test("if the possible holder is silent, a late vote can still show another holder's majority", () => {
+    const script = acquiring();
+    script.vote(0, held(RIVAL));
+    for (const server of [1, 2]) script.vote(server, held(OTHER_RIVAL));
+    script.advance(Math.ceil(requestMs));
+    expect(refusals(script)).toEqual([{ kind: "taken", vote: OTHER_RIVAL }]);
+  });
+
+  test("if the possible holder is silent, the client asks the other possible holder", () => {
+    const script = acquiring();
+    script.vote(0, held(RIVAL));
+    script.vote(1, held(OTHER_RIVAL));
+    script.advance(Math.ceil(requestMs));
+    expect(script.effectsOf("ask")).toMatchObject(
+      [RIVAL, OTHER_RIVAL].map(({ session }) => ({ owner: ownerOf(session) })),
+    );
   });
 
   test("retries for different names are spread over the lease servers", () => {

@@ -5,11 +5,10 @@ import { realClock } from "../../kernel/time/real-clock.ts";
 import { isRecord, valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { isConflict, isNotPrepared } from "./errors.ts";
 import {
+  hasFailed,
   isInTransaction,
   LEFT_OPEN,
-  mustDiscard,
   OpenTransactionError,
-  type PoolCounts,
   type TransactionClient,
   warnOfOpenTransactions,
 } from "./open-transaction.ts";
@@ -27,7 +26,10 @@ export interface PostgresPool {
 }
 
 /** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
-interface FullPool extends PostgresPool, PoolCounts {
+interface FullPool extends PostgresPool {
+  readonly idleCount: number;
+  readonly totalCount: number;
+  readonly options?: { max?: unknown };
   connect(): Promise<PooledClient>;
 }
 
@@ -138,7 +140,7 @@ export class Connections {
     const error = new OpenTransactionError();
     const warning = isUsed
       ? `${LEFT_OPEN} The pool has max: 1, so Rollcall saves in that transaction. The saves are lost unless it commits.`
-      : `${error.message} Rollcall saves on other connections, and may have to roll this transaction back.`;
+      : `${error.message} Rollcall saves on other connections.`;
     if (!this.#hasWarned) process.emitWarning(warning, { code: "ROLLCALL_POSTGRES" });
     this.#hasWarned = true;
     if (!isUsed) throw error;
@@ -155,9 +157,11 @@ export class Connections {
     skipped?: PooledClient[],
   ): Promise<unknown> {
     const { signal } = request;
-    const client = await pool.connect();
+    // The pool's other connections may stay in use until the program has ended the skipped transaction.
+    const isExtra = skipped !== undefined && skipped.length > 0 && isExhausted(pool);
+    const client = await (isExtra ? connectBeyondMax(pool) : pool.connect());
     if (signal.aborted) {
-      client.release(false);
+      client.release(isExtra);
       throw signal.reason;
     }
     const onAbort = (): void => void cancel(client).then(() => client.release(true));
@@ -174,7 +178,7 @@ export class Connections {
       const asText = isNamed ? { name, text, values, types: AS_TEXT } : { text, values, types: AS_TEXT };
       return await client.query(asText);
     } catch (error) {
-      isSkipped = error instanceof OpenTransactionError && !mustDiscard(client, pool);
+      isSkipped = error instanceof OpenTransactionError && !isExtra && !hasFailed(client);
       if (isNotPrepared(error)) this.#prepared.isEnabled = false;
       // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
       else isBroken = !isConflict(error);
@@ -183,7 +187,7 @@ export class Connections {
       if (!signal.aborted) {
         signal.removeEventListener("abort", onAbort);
         if (isSkipped) skipped?.push(client);
-        else release(client, isBroken);
+        else release(client, isBroken || isExtra);
       }
     }
   }
@@ -228,6 +232,22 @@ export class Connections {
 function release(client: PooledClient, isBroken: boolean): void {
   client.off("error", ignore);
   client.release(isBroken);
+}
+
+function isExhausted({ idleCount, options, totalCount }: FullPool): boolean {
+  return idleCount === 0 && totalCount >= Number(options?.max);
+}
+
+/** Goes through the pool, so that the program's `connect` listeners set the connection up. The pool reads `max` synchronously. */
+function connectBeyondMax(pool: FullPool): Promise<PooledClient> {
+  const { options = {} } = pool;
+  const { max } = options;
+  options.max = pool.totalCount + 1;
+  try {
+    return pool.connect();
+  } finally {
+    options.max = max;
+  }
 }
 
 function isFullPool(pool: PostgresPool): pool is FullPool {

@@ -12,13 +12,6 @@ export interface TransactionClient extends StatusSource {
   query(statement: { readonly text: string }): Promise<unknown>;
 }
 
-export interface PoolCounts {
-  readonly idleCount: number;
-  readonly totalCount: number;
-  readonly waitingCount: number;
-  readonly options?: { readonly max?: unknown };
-}
-
 export const LEFT_OPEN = "The program returned a connection to the PostgreSQL pool inside a transaction.";
 
 /** A statement was not sent, because its connection is in a transaction of the program. */
@@ -51,10 +44,9 @@ export async function isInTransaction(client: TransactionClient): Promise<boolea
   return status === OPEN || status === FAILED;
 }
 
-/** A program that ran `pool.query("BEGIN")` may still commit, so its connection is discarded only if necessary. */
-export function mustDiscard(client: TransactionClient, pool: PoolCounts): boolean {
-  const hasOther = pool.idleCount + Number(pool.options?.max) - pool.totalCount > pool.waitingCount;
-  return statusOf(client) === FAILED || !hasOther;
+/** A transaction that has not failed is kept, because a program that ran `pool.query("BEGIN")` may still commit. */
+export function hasFailed(client: TransactionClient): boolean {
+  return statusOf(client) === FAILED;
 }
 
 type Subscribe = (event: "acquire", listener: (client: TransactionClient) => void) => unknown;

@@ -344,6 +344,22 @@ export function describePostgresFaults(
     expect(await read(postgresObjects(other, { table }), A)).toBe("second");
   });
 
+  test("a transaction of pool.query commits although the pool has no other connection for a save", async () => {
+    spyOnWarnings();
+    const pool = newPool({ max: 2 });
+    const { a, b, store, table } = await filled(pool);
+    const listener = await pool.connect();
+    onTestFinished(() => listener.release());
+    await pool.query(`CREATE TABLE ${table}_own (step int)`);
+    await pool.query(`BEGIN; INSERT INTO ${table}_own VALUES (1)`);
+    await Promise.all([store.save(A, a, 2, recordOf("second")), store.save(B, b, 2, recordOf("second"))]);
+    const other = await newClient();
+    expect(await read(postgresObjects(other, { table }), A)).toBe("second");
+    expect([pool.totalCount, pool.options.max]).toEqual([2, 2]);
+    await pool.query(`INSERT INTO ${table}_own VALUES (2); COMMIT`);
+    expect((await other.query(`SELECT step FROM ${table}_own`)).rowCount).toBe(2);
+  });
+
   test("a save that times out discards the open transaction that blocks it", async () => {
     spyOnWarnings();
     const pool = newPool({ max: 3, idleTimeoutMillis: 0 });

@@ -77,7 +77,7 @@ const NO_ROOM_FOR_PARAMS = JSON.stringify({
   message: "The server has no room for the parameters of this join. Try again later.",
 });
 const PARAMS_WARNING =
-  "A join was refused, because memory is short and the parameters of joins fill their share of the heap. Send smaller parameters, or raise --max-old-space-size.";
+  "A join was refused, because the parameters of joins take too much memory. Send smaller parameters, or raise limits.joinsBytes, whose default depends on --max-old-space-size.";
 const DRAINING = JSON.stringify({
   outcome: "none",
   code: "DISCONNECTED",

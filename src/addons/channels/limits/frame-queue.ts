@@ -188,7 +188,7 @@ export class FrameQueue {
 
   /** Returns false if it has refused the join. */
   #admitParams(header: Header, paramsBytes: number): boolean {
-    if (this.#services.joinBudget.hasRoom(paramsBytes)) return true;
+    if (this.#services.joinBudget.hasRoom(paramsBytes, this.#budget.node.limits.joinsBytes)) return true;
     this.#owner.refuseParams(header);
     return false;
   }

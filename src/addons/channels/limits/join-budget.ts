@@ -52,9 +52,12 @@ export class JoinBudget {
     this.#gauge.track(this);
   }
 
-  hasRoom(bytes: number): boolean {
+  /** @param limitBytes the program's own limit, which applies however much memory is free */
+  hasRoom(bytes: number, limitBytes: number | undefined): boolean {
+    if (bytes === 0) return true;
+    if (limitBytes !== undefined) return this.used + bytes <= limitBytes;
     const { pressure, share } = bytes <= SMALL_BYTES ? LIMITS.small : LIMITS.large;
-    return bytes === 0 || this.used + bytes <= share * this.bytes || this.#gauge.pressure < pressure;
+    return this.used + bytes <= share * this.bytes || this.#gauge.pressure < pressure;
   }
 
   /** Counts the bytes until `work` has settled. */

@@ -8,6 +8,11 @@ export type ChannelLimits = {
   readonly frameBytes: number;
   /** The size of a join, whose parameters are kept while the client stays. A larger one is refused. Default: 8 KiB. */
   readonly joinBytes: number;
+  /**
+   * The estimated memory of the parameters of all joins on the node, in all its applications. Further joins are refused. By
+   * default there is no fixed limit, and joins are refused only when memory is short.
+   */
+  readonly joinsBytes?: number;
   /** The nesting depth of a client's payload. A deeper one is treated like a frame over `frameBytes`. Default: 100. */
   readonly payloadDepth: number;
   /**
@@ -111,6 +116,7 @@ const DEFAULT_LIMITS: ChannelLimits = {
 const RANGES: Readonly<Record<string, readonly [min: number, max: number]>> = {
   // The protocol's own frames must fit. A topic and two references have up to 255 bytes each, and JSON may escape one as six.
   outboundBytes: [8 * 1024, MAX_TIMER_MS],
+  joinsBytes: [1, Number.MAX_SAFE_INTEGER],
   // The largest mailbox that a node allows.
   mailbox: [1, 10_000_000],
   // The check recurses, and must not overflow the stack.
@@ -125,7 +131,7 @@ const RANGES: Readonly<Record<string, readonly [min: number, max: number]>> = {
 export function checkLimits(given: Readonly<Record<string, number | undefined>> = {}): ChannelLimits {
   if (typeof given !== "object" || given === null)
     throw new InvalidArgumentError("limits", given, "an object");
-  checkKeys(given, new Set(Object.keys(DEFAULT_LIMITS)), "limits", "limits.");
+  checkKeys(given, new Set([...Object.keys(DEFAULT_LIMITS), "joinsBytes"]), "limits", "limits.");
   const limits = { ...DEFAULT_LIMITS };
   for (const [limit, value] of Object.entries(given)) {
     if (value === undefined) continue;

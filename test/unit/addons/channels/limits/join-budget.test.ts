@@ -78,6 +78,22 @@ test.each([
   expect(transport.take().map((frame) => frame[4])).toMatchObject(statuses.map((status) => ({ status })));
 });
 
+test("limits.joinsBytes admits joins although memory is short", async () => {
+  const { budget, send, transport } = await serve(() => true, { joinsBytes: Number.MAX_SAFE_INTEGER });
+  fill(budget, 0.8);
+  send("1", "1", "notes:1", "phx_join", PARAMS);
+  await eventually(() => transport.sent.length === 1);
+  expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
+});
+
+test("limits.joinsBytes refuses further joins although memory is free", async () => {
+  const joinsBytes = joinMemory(JSON.stringify([1, 1, "notes:1", "phx_join", PARAMS]));
+  const { connection, send, transport } = await serve(() => true, { joinsBytes });
+  for (const ref of [1, 2]) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);
+  await eventually(() => transport.sent.length === 2);
+  expect([...connection.channels.keys()]).toEqual(["notes:1"]);
+});
+
 test("a waiting join is refused if memory has become short by its turn", async () => {
   const { budget, connection, send, transport } = await serve(() => true, { eventsPerSecond: 20 });
   for (let ref = 0; ref < 43; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);

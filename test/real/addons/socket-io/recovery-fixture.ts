@@ -12,7 +12,7 @@ import {
   createAdapter,
   createEmitter,
 } from "../../../../src/socket-io.ts";
-import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
+import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
 const LONG_TIMEOUTS = {
@@ -207,6 +207,12 @@ export class RecoveryFixture implements AsyncDisposable {
     return node;
   }
 }
+
+/**
+ * A session's new server orders its join and an unreachable sender's emit by clock offsets. Those are only as exact as the link's
+ * latency, so an emit counts as later only after a gap that exceeds the latency of a busy machine.
+ */
+export const gapAfterJoins = (): Promise<void> => pause(2_000);
 
 /** Drops the connection, and waits until the server has noticed. */
 export async function dropAndWait(client: Client, { io }: Host): Promise<void> {

@@ -4,7 +4,7 @@ import { incarnationOf } from "../../../../src/kernel/ids.ts";
 import { type AdapterOptions, adapterOf, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually, pause, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { fixturePerTest, receivedFrom, roundTrip, type TestServer, untilServersKnown } from "./fixture.ts";
-import { Client, dropAndWait, welcome } from "./recovery-fixture.ts";
+import { Client, dropAndWait, gapAfterJoins, welcome } from "./recovery-fixture.ts";
 
 const fixture = fixturePerTest();
 
@@ -146,8 +146,7 @@ describe.concurrent("an operation that a moved session lacks", () => {
     for (const { io } of [a, b]) io.on("connection", welcome);
     await untilServersKnown([first, second, a, b]);
     const [staying, missing, other] = [await clientOf(a), await clientOf(a), await clientOf(a)];
-    // The new server orders the joins and the emit by clock offsets, which are only as exact as the link's latency.
-    await pause(500);
+    await gapAfterJoins();
     emitter.to([staying.id, missing.id]).emit("note", "before");
     expect([await missing.move(b), await other.move(b)]).toEqual([true, true]);
     proxy.heal();

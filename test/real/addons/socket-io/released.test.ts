@@ -6,7 +6,7 @@ import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { describeUnless } from "../../../support/optional.ts";
 import { buildRelease, RELEASE_0_2_0, whyNoRelease } from "../../../support/package/released-build.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
-import { adapterIn, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
+import { adapterIn, gapAfterJoins, RecoveryFixture, socketOf } from "./recovery-fixture.ts";
 
 for (const commit of [RELEASE_0_2_0, RELEASE])
   describeUnless(whyNoRelease(commit), `Socket.IO servers of release ${commit} and of this version`, () =>
@@ -54,6 +54,7 @@ function testBeside(commit: string): void {
     const [a, b] = await Promise.all([fixture.server(), fixture.server()]);
     await eventually(() => [a, b].every(({ io }) => adapterIn(io).stats().servers === 1));
     const [moving, staying] = [await fixture.client(a), await fixture.client(a)];
+    await gapAfterJoins();
     old.io.emit("note", "missed");
     expect(await moving.move(b)).toBe(true);
     proxy.heal();

@@ -14,6 +14,17 @@ describe("recovery from server data loss", () => {
     expect(world.warnings()).toEqual([]);
   });
 
+  test("lease servers that have never been used grant nothing until all of them answer", () => {
+    const world = new LeaseScenario({ nodes: 0 });
+    let isReachable = false;
+    world.shouldDeliverRequest = (_node, server) => server !== 0 || isReachable;
+    const asked = world.acquire(world.startNode(), "x", { wait: true, timeoutMs: 120_000 });
+    world.advanceTimeBy(3 * GUARD_MS);
+    expect(asked.outcome).toBeUndefined();
+    isReachable = true;
+    world.granted(asked);
+  });
+
   test("brand-new lease servers become available even if most of their initialization requests are lost", () => {
     const world = new LeaseScenario({ nodes: 0 });
     const unheard = new Set([1, 2]);

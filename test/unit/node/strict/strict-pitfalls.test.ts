@@ -73,6 +73,16 @@ test("a node's first request finds a name taken although its holder is cut off f
     expect(lease.isHeld()).toBe(true);
   }));
 
+test("a name is found taken although its holder is cut off and a lease server is unreachable", () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const lease = await a.strictNames.register("billing", a.spawn());
+    await b.strictNames.lookup("billing");
+    sim.partition([a, ...sim.leases.servers.slice(0, 1)], [b]);
+    await sim.sleep(15_000);
+    await expect(b.strictNames.register("billing", b.spawn())).rejects.toBeInstanceOf(NameTakenError);
+    expect(lease.isHeld()).toBe(true);
+  }));
+
 test("the last of three nodes still gets names and locks", () =>
   onThreeNodes(async ([a, b, c]) => {
     await Promise.all([a.drain(), b.drain()]);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { BusClosedError } from "../../../src/index.ts";
+import { BusClosedError, defineService } from "../../../src/index.ts";
 import { onThreeNodes } from "./three-nodes.ts";
 
 test("a handler answers first if it exits through setImmediate", () =>
@@ -76,6 +76,21 @@ test("a drain does not wait for a call made outside a handler", () =>
     const call = a.call(b.spawn(() => sim.sleep(2_000)).pid, 0).catch((error) => error);
     await a.drain();
     expect(await call).toBeInstanceOf(BusClosedError);
+  }));
+
+test("a drain waits for a service call made outside a handler, but only if it began before the drain", () =>
+  onThreeNodes(async ([a, b], sim) => {
+    const Slow = defineService("slow", { calls: { wait: (_, ms: number) => sim.sleep(ms) } });
+    b.serve(Slow);
+    await sim.sleep(500);
+    const early = a.service(Slow).wait(2_000);
+    const drained = a.drain();
+    const late = a.service(Slow).wait(4_000);
+    expect(await Promise.allSettled([early, late, drained])).toMatchObject([
+      { status: "fulfilled" },
+      { reason: expect.any(BusClosedError) },
+      { status: "fulfilled" },
+    ]);
   }));
 
 test("a monitor of a name follows the process, not the name", () =>

@@ -88,7 +88,10 @@ export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
   readonly upgrade?: ((state: unknown, from: number) => S | PromiseLike<S>) | undefined;
   /** If true, leases guarantee at most one owner at any instant. Default: false, so each side of a network split has an owner. */
   readonly strict?: boolean | undefined;
-  /** An object is deactivated after this many milliseconds without a call. Default: 60,000. */
+  /**
+   * An object without calls or reads is deactivated after one to two times this many milliseconds (somewhat later if this is far
+   * below a second). For an exact expiry, set an alarm. Default: 60,000.
+   */
   readonly idleMs?: number | undefined;
   /** Objects whose keys map to the same string run on the same node. If hosts disagree on it, they warn, and some calls time out. */
   readonly together?: ((key: Key) => string) | undefined;

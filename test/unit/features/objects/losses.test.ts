@@ -19,6 +19,21 @@ test("node.stop() skips onStop, and loses a state without a store", () =>
     expect([await other.object(Counter, "x").add(), onStop.mock.calls.length]).toEqual([1, 0]);
   }));
 
+test.each(["self.end()", "the drain of its last host"])("%s loses an object's state without a store", (how) =>
+  onThreeNodes(async ([a, b]) => {
+    const Counter = defineObject("counter", {
+      state: () => 0,
+      calls: { add: (self) => ++self.state, end: (self) => self.end() },
+    });
+    a.host(Counter);
+    const counter = b.object(Counter, "x");
+    await counter.add();
+    await (how === "self.end()" ? counter.end() : a.drain());
+    b.host(Counter);
+    expect(await counter.add()).toBe(1);
+  }),
+);
+
 test("a retry with ageMs runs again once its deleted object has moved", () =>
   onThreeNodes(async ([a, b, c], sim) => {
     let runs = 0;

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/index.ts";
 import { simulate } from "../../../../src/testing.ts";
+import { onThreeNodes } from "../../node/three-nodes.ts";
 
 const Session = defineObject("session", {
   strict: true,
@@ -32,3 +33,42 @@ test("a lease-backed object keeps its state when a simulated node crashes betwee
   });
   expect(kept).toBe(5);
 });
+
+test("an idle object stops after one to two times idleMs, but its alarm is exact", () =>
+  onThreeNodes(async ([a], sim) => {
+    const stops: number[] = [];
+    const alarms: number[] = [];
+    const Cart = defineObject("cart", {
+      state: () => 0,
+      calls: {
+        use(self) {
+          self.state = self.nowMs;
+          self.alarm(300_000);
+        },
+      },
+      onStop: (self) => void stops.push(self.nowMs - self.state),
+      onAlarm: (self) => void alarms.push(self.nowMs - self.state),
+    });
+    a.host(Cart, { store: sim.objects });
+    await Promise.all(Array.from({ length: 50 }, (_, key) => a.object(Cart, `${key}`).use()));
+    await sim.sleep(150_000);
+    expect(stops).toHaveLength(50);
+    expect(Math.min(...stops)).toBeGreaterThanOrEqual(60_000);
+    expect(Math.max(...stops)).toBeGreaterThan(110_000);
+    expect(Math.max(...stops)).toBeLessThan(120_100);
+    await sim.sleep(160_000);
+    expect(alarms).toHaveLength(50);
+    for (const afterMs of alarms) expect(afterMs).toBeCloseTo(300_000, -1);
+  }));
+
+test("in a split, both sides can save an object in turn, each after it has loaded it", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
+    for (const node of [a, b]) node.host(Counter, { store: sim.objects });
+    sim.partition([a], [b, c]);
+    await sim.sleep(15_000);
+    const [left, right] = [a.object(Counter, "x"), b.object(Counter, "x")];
+    expect([await left.add(), await right.add()]).toEqual([1, 2]);
+    await expect(left.add()).rejects.toMatchObject({ outcome: "unsaved" });
+    expect(await left.add()).toBe(3);
+  }));

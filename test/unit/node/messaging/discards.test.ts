@@ -1,5 +1,5 @@
-import { expect, test } from "vitest";
-import { type ClusterNode, createPubSub } from "../../../../src/index.ts";
+import { describe, expect, test } from "vitest";
+import { type ClusterNode, createPubSub, defineObject, defineService } from "../../../../src/index.ts";
 import { type SimulateOptions, type Simulation, simulate } from "../../../../src/testing.ts";
 
 const hang = () => new Promise<never>(() => {});
@@ -119,6 +119,66 @@ test.each([
   });
   expect([got, warnings]).toMatchObject([delivered, expected]);
 });
+
+const FAULTS = {
+  "a crash": (sim: Simulation, _a: ClusterNode, b: ClusterNode) => sim.kill(b),
+  "a split": (sim: Simulation, a: ClusterNode, b: ClusterNode) => sim.partition([a], [b]),
+  "an outage": (sim: Simulation, ...nodes: ClusterNode[]) => {
+    for (const node of nodes) sim.disconnect(node);
+  },
+};
+
+describe.each(Object.entries(FAULTS))("in %s", (fault, cause) => {
+  test("sends to a node that is already down count as noReceiver, and broadcasts do not count", async () => {
+    const warnings = await warningsOf(async (sim, a, b) => {
+      const worker = b.spawn(() => {});
+      await b.names.register("worker", worker);
+      b.groups.join("workers", worker);
+      createPubSub(b).subscribe("news", worker);
+      await b.settled();
+      cause(sim, a, b);
+      await sim.eventually(() => a.nodes().length === 1);
+      a.groups.publish("workers", "work");
+      createPubSub(a).broadcast("news", "work");
+      a.send(worker.pid, "work");
+      a.send({ name: "worker" }, "work");
+      await expect(a.call({ name: "worker" }, "work")).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
+      await sim.sleep(1_000);
+      expect(discardedBy(a)).toEqual({ noReceiver: 2 });
+      sim.heal();
+    });
+    expect(warnings).toEqual([]);
+  });
+
+  test("a send to a strict name counts as nodeDown only while its holder keeps the lease", async () => {
+    await warningsOf(async (sim, a, b) => {
+      await b.strictNames.register("leader", b.spawn(hang));
+      cause(sim, a, b);
+      await sim.sleep(20_000);
+      a.send({ strictName: "leader" }, "work");
+      await sim.sleep(1_000);
+      expect(discardedBy(a)).toEqual(fault === "a crash" ? { noReceiver: 1 } : { nodeDown: 1 });
+      sim.heal();
+    });
+  });
+});
+
+test.each(["a crash", "a split"] as const)(
+  "in %s, unconfirmed sends to a service and an object count as nodeDown, with warnings",
+  async (fault) => {
+    const warnings = await warningsOf(async (sim, a, b) => {
+      b.serve(defineService("mail", { calls: { post() {} } }));
+      b.host(defineObject("cart", { state: () => 0, calls: { add() {} } }));
+      await sim.sleep(1_000);
+      FAULTS[fault](sim, a, b);
+      a.send({ service: "mail" }, { call: "post", args: [] });
+      a.send({ object: "cart", key: "ann" }, { call: "add", args: [] });
+      await sim.sleep(10_000);
+      expect(discardedBy(a)).toEqual({ nodeDown: 2 });
+    });
+    expect(warnings).toMatchObject([{ reason: "nodeDown" }, { reason: "nodeDown" }]);
+  },
+);
 
 test("a node that stops without the bus logs how many sends it drops", async () => {
   const warnings = await warningsOf(async (sim, a, b) => {

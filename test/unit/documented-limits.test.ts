@@ -442,3 +442,15 @@ test("an in-memory object whose state has the maximum size can move between node
   };
   expect(await outcomeOf(["an object state", MESSAGE, move], MESSAGE)).toBe("accepted");
 });
+
+test("callMs is the default timeout of a call to an object", async () => {
+  await simulate({
+    ...{ seeds: 1, nodes: 1, options: { limits: { callMs: 700 } } },
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const Slow = defineObject("slow", { state: () => 0, calls: { wait: () => sim.sleep(1_000) } });
+      node.host(Slow);
+      await expect(node.object(Slow, "a").wait()).rejects.toMatchObject({ code: "TIMEOUT", timeoutMs: 700 });
+    },
+  });
+});

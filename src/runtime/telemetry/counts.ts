@@ -36,7 +36,10 @@ export interface MessageCounts {
 
 /** The accepted one-way messages that a node has discarded since it started, by reason. */
 export interface DiscardCounts {
-  /** The process had ended or has no handler, the name was free, or the program ended a process that had messages queued. */
+  /**
+   * The process had ended or has no handler, its node was already down, the name was free, or the program ended a process that had
+   * messages queued.
+   */
   noReceiver: number;
   /** They were queued for a process that Rollcall ended, because it lost its name, or for a singleton or object that stopped. */
   receiverEnded: number;

@@ -71,6 +71,16 @@ test("a handler that awaits drain() holds it up until the deadline", () =>
     expect(sim.nowMs - beganAtMs).toBeGreaterThan(900);
   }));
 
+test("a drain waits for onNotice, but not for work that begins when the process has ended", () =>
+  onThreeNodes(async ([a], sim) => {
+    const done: string[] = [];
+    const save = (where: string) => sim.sleep(2_500).then(() => done.push(where));
+    const saved = a.spawn(undefined, { onNotice: () => save("onNotice") }).exited.then(() => save("exited"));
+    await a.drain();
+    expect(done).toEqual(["onNotice"]);
+    await saved;
+  }));
+
 test("a drain does not wait for a call made outside a handler", () =>
   onThreeNodes(async ([a, b], sim) => {
     const call = a.call(b.spawn(() => sim.sleep(2_000)).pid, 0).catch((error) => error);

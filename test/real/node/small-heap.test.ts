@@ -108,6 +108,6 @@ test.each([
     report({ refusesGuests: guests.some(isRefused), refusesSmall: isRefused(late), event: JSON.parse(news)[3] });
     server.close();`);
     expect(seen).toMatchObject({ refusesGuests, refusesSmall: false, event: "news" });
-    expect(heap).toBeLessThan(0.7);
+    expect(heap).toBeLessThan(0.8);
   },
 );

@@ -7,9 +7,9 @@ import { payloadMemory } from "../protocol/frame-scan.ts";
 
 /**
  * Joins are admitted up to a share of the heap, and beyond it up to a pressure of the `MemoryGauge`. Large joins stop earlier,
- * so that ordinary pages can still join.
+ * so that ordinary pages can still join, and objects are not evicted.
  */
-const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 1 / 2 } } as const;
+const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 4 / 5 } } as const;
 /** A few fields and a signed token fit in this. */
 const SMALL_BYTES = 2_048;
 /** A large join also counts its channel and topic. Otherwise so many joins of a few KiB would fit that those would fill the heap. */

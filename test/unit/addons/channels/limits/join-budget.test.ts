@@ -66,8 +66,8 @@ test("a full budget refuses other apps' joins, unless their parameters are tiny"
 });
 
 test.each([
-  [0.55, "ok", "ok"],
-  [0.65, "error", "ok"],
+  [0.68, "ok", "ok"],
+  [0.72, "error", "ok"],
   [0.8, "error", "error"],
 ])("with %s of the memory in use, a large join gets %s and a small one %s", async (fraction, ...statuses) => {
   const { budget, send, transport } = await serve(() => true);

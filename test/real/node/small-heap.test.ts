@@ -83,19 +83,22 @@ test.each([
   { tags: "slow" },
   async (_kind, guests, params, refusesGuests) => {
     const { heap, ...seen } = await run(`
+    const { randomUUID } = await import("node:crypto");
     const { once } = await import("node:events");
     const { WebSocket } = await import("ws");
     const { z } = await import("zod");
     const { createChannels } = await import("rollcall/channels");
     const server = (await import("node:http")).createServer().listen(0, "127.0.0.1");
     await once(server, "listening");
-    const app = createChannels(node, { logger, connect: () => ({ id: "guest" }) })
+    // Each guest has its own id, because the joins of a user with many connections wait while memory is short.
+    const app = createChannels(node, { logger, connect: () => ({ id: randomUUID() }) })
       .channel("room:*", { join: () => true, emits: { news: z.object({}) } })
       .attach(server);
-    const visit = (topics, params) => new Promise((resolve) => {
+    const visit = (topics, params) => new Promise((resolve, reject) => {
       const socket = new WebSocket("ws://127.0.0.1:" + server.address().port + "/socket/websocket?vsn=2.0.0");
       const statuses = [];
       socket.on("message", (text) => statuses.push(JSON.parse(text)[4].status) === topics && resolve({ socket, statuses }));
+      socket.on("close", () => reject(new Error("The server closed a connection.")));
       socket.on("open", () => {
         for (let ref = 0; ref < topics; ref += 1) socket.send(JSON.stringify([ref, ref, "room:" + ref, "phx_join", params]));
       });

@@ -7,7 +7,7 @@ import { payloadMemory } from "../protocol/frame-scan.ts";
 
 /**
  * Joins are admitted up to a share of the heap, and beyond it up to a pressure of the `MemoryGauge`. Large joins stop earlier,
- * so that ordinary pages can still join, and objects are not evicted.
+ * so that ordinary pages can still join.
  */
 const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 4 / 5 } } as const;
 /** A few fields and a signed token fit in this. */

@@ -73,7 +73,7 @@ export class Shells {
     return nodes as { [K in keyof N]: ClusterNode };
   }
 
-  /** Advances virtual time until the promise settles. */
+  /** Advances virtual time until the promise settles. Time stands still during real file requests, as those of a large import. */
   async until<T>(promise: Promise<T>, withinMs = 120_000): Promise<T> {
     let settled = false;
     const mark = (): void => {
@@ -84,7 +84,8 @@ export class Shells {
     await microtasks();
     while (!settled) {
       if (this.clock.now().monotonicMs > endsAtMs) throw new Error(`not settled within ${withinMs} ms`);
-      if (!this.clock.runNext()) throw new Error("nothing is left to happen, and it is not settled");
+      if (!isUsingFiles() && !this.clock.runNext())
+        throw new Error("nothing is left to happen, and it is not settled");
       await microtasks();
     }
     return promise;
@@ -125,6 +126,10 @@ export class Shells {
       };
     return { debug: write("debug"), info: write("info"), warn: write("warn"), error: write("error") };
   }
+}
+
+function isUsingFiles(): boolean {
+  return process.getActiveResourcesInfo().some((type) => type.startsWith("FSReq") || type === "CloseReq");
 }
 
 /** Waits for all pending microtasks, which run before any `setImmediate` callback. */

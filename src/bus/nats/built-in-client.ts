@@ -99,6 +99,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   /** The next connection, while it overlaps with the current one. */
   #next: (Dialed & { readonly move: ServerMove }) | undefined;
   #cancelPing: Cancel = () => undefined;
+  #releaseProcess: Cancel = () => undefined;
 
   private constructor(plan: ClientOptions) {
     const { clock, random, settings } = plan;
@@ -120,6 +121,8 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   static async connect(plan: ClientOptions, signal: AbortSignal): Promise<BuiltInNatsClient> {
     const client = new BuiltInNatsClient(plan);
     client.#useLink(await client.#dial(signal, { willRetry: false }));
+    // An outage leaves no socket to keep the process alive, and Bun can exit before it has reported the socket's end.
+    client.#releaseProcess = keepProcessAlive();
     if (signal.aborted) client.#end(undefined);
     signal.throwIfAborted();
     return client;
@@ -208,6 +211,7 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
   #end(reason: unknown): void {
     if (this.isClosed()) return;
     this.#ending.abort(new Error("the client was closed"));
+    this.#releaseProcess();
     this.#cancelPing();
     this.#next?.move.abandon();
     this.#link?.destroy();
@@ -383,24 +387,19 @@ export class BuiltInNatsClient implements Omit<NatsClient, "status"> {
     this.#link = undefined;
     this.#cancelPing();
     this.#emit({ kind: "dropped" });
-    const releaseProcess = keepProcessAlive();
-    try {
-      // The first round repeats closed connections without a pause, to get past a dead server within `disconnectGraceMs`.
-      for (let isUrgent = true; !this.isClosed(); isUrgent = false) {
-        this.#emit({ kind: "dialing" });
-        try {
-          this.#useLink(await (ready ?? this.#dial(signal, { isUrgent })));
-          this.#emit({ kind: "reconnected" });
-          return;
-        } catch (error) {
-          this.#onDialFailed(error);
-        }
-        await this.#pause();
+    // The first round repeats closed connections without a pause, to get past a dead server within `disconnectGraceMs`.
+    for (let isUrgent = true; !this.isClosed(); isUrgent = false) {
+      this.#emit({ kind: "dialing" });
+      try {
+        this.#useLink(await (ready ?? this.#dial(signal, { isUrgent })));
+        this.#emit({ kind: "reconnected" });
+        return;
+      } catch (error) {
+        this.#onDialFailed(error);
       }
-      ready?.link.destroy();
-    } finally {
-      releaseProcess();
+      await this.#pause();
     }
+    ready?.link.destroy();
   }
 
   /** Reports the errors of a failed reconnect, and closes the client if its credentials have been rejected for too long. */

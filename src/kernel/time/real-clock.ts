@@ -21,7 +21,7 @@ function unwrapFakeTimer<F extends object>(name: string, found: F): F {
 }
 
 /**
- * The real clocks and timers. The timers do not keep the OS process alive; the socket to the bus does. So a program exits when
+ * The real clocks and timers. The timers do not keep the OS process alive; the open bus connection does. So a program exits when
  * its node has stopped, and not before.
  */
 export const realClock: Clock = {

@@ -78,6 +78,17 @@ test.each([
   expect(transport.take().map((frame) => frame[4])).toMatchObject(statuses.map((status) => ({ status })));
 });
 
+test.each([
+  ["a token and text outside Latin-1", { token: "x".repeat(2_000), name: "Łukasz" }],
+  ["a token and several fields", { token: "x".repeat(3_000), locale: "en", zone: "UTC", tab: 1, since: 0 }],
+])("a join with %s is admitted after large ones are refused", async (_kind, params) => {
+  const { budget, send, transport } = await serve(() => true);
+  fill(budget, 0.72);
+  send("1", "1", "notes:1", "phx_join", params);
+  await eventually(() => transport.sent.length === 1);
+  expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
+});
+
 test("limits.joinsBytes admits joins although memory is short", async () => {
   const { budget, send, transport } = await serve(() => true, { joinsBytes: Number.MAX_SAFE_INTEGER });
   fill(budget, 0.8);

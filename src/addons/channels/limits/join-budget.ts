@@ -10,7 +10,7 @@ import { payloadMemory } from "../protocol/frame-scan.ts";
  * so that ordinary pages can still join.
  */
 const LIMITS = { small: { share: 1 / 3, pressure: 1 }, large: { share: 1 / 4, pressure: 4 / 5 } } as const;
-/** A few fields and a signed token of 2 kB fit in this, even if a character outside Latin-1 doubles their size. */
+/** A few fields and a signed token of 3 kB fit in this. */
 const SMALL_BYTES = 4_096;
 /** A large join also counts its channel and topic. Otherwise so many joins of a few KiB would fit that those would fill the heap. */
 const CHANNEL_BYTES = 4_096;

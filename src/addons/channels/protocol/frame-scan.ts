@@ -50,12 +50,15 @@ export function countValues(text: string): number {
 /** Estimates the most memory that a frame's payload takes once it is parsed, in bytes. */
 export function payloadMemory(text: string): number {
   const payload = text.slice(endOfHeader(text) + 1);
-  let bytes = payload.length * (WIDE.test(payload) ? 2 : 1);
+  const hasWide = WIDE.test(payload);
+  let bytes = payload.length;
   let endsInDigit = false;
   for (let index = 0; index < payload.length; index += 1) {
     const code = payload.charCodeAt(index);
     if (code === QUOTE) {
+      const start = index;
       index = endOfString(payload, index);
+      if (hasWide && WIDE.test(payload.slice(start, index))) bytes += index - start;
       const last = payload.charCodeAt(index - 1);
       endsInDigit = last >= ZERO && last <= NINE;
     } else if (code === COMMA) bytes += PARSED.item;

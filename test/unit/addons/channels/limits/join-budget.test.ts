@@ -79,7 +79,7 @@ test.each([
 });
 
 test.each([
-  ["a token and text outside Latin-1", { token: "x".repeat(2_000), name: "Łukasz" }],
+  ["a token and text outside Latin-1", { token: "x".repeat(3_000), name: "Łukasz" }],
   ["a token and several fields", { token: "x".repeat(3_000), locale: "en", zone: "UTC", tab: 1, since: 0 }],
 ])("a join with %s is admitted after large ones are refused", async (_kind, params) => {
   const { budget, send, transport } = await serve(() => true);
@@ -87,6 +87,12 @@ test.each([
   send("1", "1", "notes:1", "phx_join", params);
   await eventually(() => transport.sent.length === 1);
   expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
+});
+
+test.each(["€", "\\u20ac"])("a string with %s counts twice, and the other strings once", (wide) => {
+  const memoryOf = (name: string) =>
+    joinMemory(`[1,1,"notes:1","phx_join",{"token":"${"x".repeat(1_000)}","name":"${name.padEnd(500)}"}]`);
+  expect(memoryOf(wide) - memoryOf("E")).toBeCloseTo(500, -1);
 });
 
 test("limits.joinsBytes admits joins although memory is short", async () => {

@@ -45,6 +45,7 @@ async function openGuide(): Promise<DocReader> {
   await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
   for (const name of ["prices", "nest", "fastify", "remote-prices", "graphql"])
     await reader.save(`${name}.ts`);
+  await reader.save("express.mjs");
   return reader;
 }
 
@@ -116,6 +117,34 @@ test("Fastify drains before a plugin closes its database", async () => {
   program.signal("SIGTERM");
   await program.says("pool closed");
   expect(program.output).toMatch(/drained.*pool closed/s);
+});
+
+test("Express passes on an error's status, and its ws clients share a topic across servers", async () => {
+  await using reader = await openGuide();
+  const ports = [await reader.port(3001), await reader.port(3002)];
+  const servers = [3001, 3002].map((port) => reader.start(`node express.mjs ${port}`));
+  for (const server of servers) await server.says(/^ready$/m);
+  const get = (fruit: string) => fetch(`http://127.0.0.1:${ports[0]}/stock/${fruit}`);
+  expect(await (await get("apple")).json()).toBe(3);
+  expect((await get("pear")).status).toBe(404);
+
+  const [ann, bob] = ports.map((port) => new WebSocket(`ws://127.0.0.1:${port}`)) as [WebSocket, WebSocket];
+  await Promise.all([once(ann, "open"), once(bob, "open")]);
+  const heard: string[] = [];
+  bob.on("message", (data) => heard.push(String(data)));
+  ann.send("x".repeat(600_000));
+  await servers[0]?.says("messageBytes");
+  // Ann's server learns of Bob's subscription a moment after he has connected.
+  await eventually(() => {
+    ann.send("hello");
+    return heard.length > 0;
+  });
+  expect(heard[0]).toBe("hello");
+
+  for (const server of servers) {
+    server.signal("SIGTERM");
+    expect(await server.ended(), server.output).toBe(0);
+  }
 });
 
 const SUBSCRIPTION = 'subscription { said(room: "lobby") }';

@@ -39,7 +39,7 @@ export interface Running<T> {
 export interface SingletonOptions {
   /**
    * Uses a lease, so that two instances never run at once. Default: false, where each side of a network split runs one. When the
-   * split heals, the older instance stays, unless its node was the one cut off.
+   * split heals, the older instance normally stays. It yields if its node only briefly lost the bus, or keeps being cut off.
    *
    * All nodes must agree on this. If they notice a mismatch only after `singleton()` has returned, those without `strict` stop the
    * job and warn.

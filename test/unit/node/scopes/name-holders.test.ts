@@ -126,3 +126,59 @@ test("names are case-sensitive, and their limit counts bytes", () =>
     expect(a.names.whereis("a")?.pid).not.toBe(a.names.whereis("A")?.pid);
     await expect(a.names.register(`${"é".repeat(256)}x`, a.spawn())).rejects.toThrow("512");
   }));
+
+test.each(["reregister", "transfer", "clash"] as const)(
+  "after a %s, a watch yields unregistered and registered, and whereis is ahead",
+  (how) =>
+    onThreeNodes(async ([a, b, c], sim) => {
+      const [former, next] = [a.spawn(), b.spawn()];
+      if (how === "clash") {
+        sim.partition([a, c], [b]);
+        await sim.eventually(() => a.nodes().length === 2 && b.nodes().length === 1);
+        await b.names.register("cart", next);
+        await sim.sleep(100);
+      }
+      await a.names.register("cart", former);
+      await a.settled();
+      const watchers = how === "clash" ? [a, c] : [a, b, c];
+      const seen = watchers.map(async (node) => {
+        const steps: unknown[] = [];
+        for await (const { kind } of node.names.watch("cart")) {
+          if (kind === "state" || kind === "clash") continue;
+          steps.push([kind, node.names.whereis("cart")?.pid]);
+          if (kind === "registered") break;
+        }
+        return steps;
+      });
+      if (how === "clash") sim.heal();
+      else await b.names[how]("cart", next.pid);
+      const expected = ["unregistered", "registered"].map((kind) => [kind, next.pid]);
+      expect(await Promise.all(seen)).toEqual(watchers.map(() => expected));
+    }),
+);
+
+test.each([
+  [50_000, "former"],
+  [120_000, "newer"],
+] as const)("if a new holder's clock is %i ms behind, the %s holder wins the clash", (behindMs, winner) =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const holders = { former: a.spawn(), newer: b.spawn() };
+    sim.skew(a, behindMs);
+    await a.names.register("cart", holders.former);
+    await a.settled();
+    sim.partition([a], [b, c]);
+    await b.names.register("cart", holders.newer, { wait: true, timeoutMs: 20_000 });
+    sim.heal();
+    await sim.settle();
+    expect(c.names.whereis("cart")?.pid).toBe(holders[winner].pid);
+  }),
+);
+
+test("in a split, settled() resolves once the other side is down", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    sim.partition([a, b], [c]);
+    a.groups.join("room", a.spawn());
+    await a.settled();
+    expect(a.nodes().map(({ id }) => id)).not.toContain(c.id);
+    expect([b.groups.count("room"), c.groups.count("room")]).toEqual([1, 0]);
+  }));

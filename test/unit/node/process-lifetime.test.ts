@@ -172,3 +172,51 @@ test.each(["gone", "unreachable"])("a late monitor reports nodeDown only if it h
     expect((await newcomer.monitor(worker.pid).down).reason.kind).toBe("noSuchProcess");
   }),
 );
+
+test.each(["exit", "crash"])("a monitor ends a child after its parent's %s", (how) =>
+  onThreeNodes(async ([a, b], sim) => {
+    const [parent, child, unlinked] = [a.spawn(), b.spawn(), b.spawn()];
+    void b.monitor(parent.pid, { signal: child.signal }).down.then(() => child.exit());
+    await sim.sleep(1_000);
+    expect(child.signal.aborted).toBe(false);
+    if (how === "exit") parent.exit();
+    else sim.kill(a);
+    await sim.sleep(3_000);
+    expect([child.signal.aborted, unlinked.signal.aborted]).toEqual([true, false]);
+  }),
+);
+
+test.each([
+  [2, "TimeoutError"],
+  [3, "opened"],
+])("with concurrency %i, two calls that wait for a later message end with %s", (concurrency, expected) =>
+  onThreeNodes(async ([a, b]) => {
+    const waiting: ((answer: string) => void)[] = [];
+    function handle(message: unknown) {
+      if (message === "wait") return new Promise((resolve) => waiting.push(resolve));
+      for (const resolve of waiting) resolve("opened");
+      return undefined;
+    }
+    const { pid } = a.spawn(handle, { concurrency });
+    const calls = [b.call(pid, "wait"), b.call(pid, "wait")];
+    b.send(pid, "open");
+    const results = await Promise.all(calls.map((call) => call.catch(({ name }) => name)));
+    expect(results).toEqual([expected, expected]);
+  }),
+);
+
+test.each([
+  [false, "TimeoutError"],
+  [true, "pong"],
+])("a timed-out call frees its slot only if callSignal settles it (settles: %s)", (settles, expected) =>
+  onThreeNodes(async ([a, b]) => {
+    const { pid } = a.spawn((message, { callSignal }) => {
+      if (message === "ping") return "pong";
+      return new Promise((resolve) => {
+        if (settles) callSignal.addEventListener("abort", () => resolve(undefined));
+      });
+    });
+    await expect(b.call(pid, "wait")).rejects.toMatchObject({ name: "TimeoutError" });
+    expect(await b.call(pid, "ping").catch(({ name }) => name)).toBe(expected);
+  }),
+);

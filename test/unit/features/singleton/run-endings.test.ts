@@ -152,3 +152,49 @@ test.each(["kill", "pause"] as const)(
       { failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_500, deadAfterMs: 3_000 } },
     ),
 );
+
+test.each([
+  { strict: false, isAwaited: true, expected: ["work ends", "next run"] },
+  { strict: true, isAwaited: true, expected: ["work ends", "next run"] },
+  { strict: false, isAwaited: false, expected: ["next run", "work ends"] },
+  { strict: true, isAwaited: false, expected: ["next run", "work ends"] },
+])("the next run waits only for work that cleanup awaits (strict: $strict, awaited: $isAwaited)", (given) =>
+  onThreeNodes(async ([a, b], sim) => {
+    const { strict, isAwaited, expected } = given;
+    const steps: string[] = [];
+    async function work(signal: AbortSignal) {
+      await sim.eventually(() => signal.aborted);
+      await sim.sleep(3_000);
+      steps.push("work ends");
+    }
+    function start({ signal }: SingletonRole<unknown>) {
+      const loop = work(signal);
+      return () => (isAwaited ? loop : undefined);
+    }
+    const job = a.singleton("job", start, { strict });
+    await job.ready();
+    b.singleton("job", () => void steps.push("next run"), { strict });
+    await b.settled();
+    await job.leave();
+    await sim.eventually(() => steps.length === 2);
+    expect(steps).toEqual(expected);
+  }),
+);
+
+test("a singleton with node.name in its name restarts on its own node", () =>
+  onThreeNodes(async (nodes, sim) => {
+    const starts: string[] = [];
+    const roles = new Map<string, SingletonRole<unknown>>();
+    for (const node of nodes)
+      node.singleton(`worker:${node.name}`, (role) => {
+        starts.push(node.name);
+        roles.set(node.name, role);
+      });
+    await sim.settle();
+    expect(starts.splice(0).sort()).toEqual(["n1", "n2", "n3"]);
+    for (let failures = 1; failures <= 3; failures++) {
+      roles.get("n2")?.fail(new Error("crashed"));
+      await sim.eventually(() => starts.length === failures);
+    }
+    expect(starts).toEqual(["n2", "n2", "n2"]);
+  }));

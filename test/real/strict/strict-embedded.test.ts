@@ -69,3 +69,25 @@ test("a job runs on one of three local processes at a time, even if the embedded
   await eventually(() => journal.lines.length > length + 20);
   expect(journal.overlaps).toStrictEqual([]);
 });
+
+test("a strict name is lost while the embedded bus host hangs", async () => {
+  using journal = new Journal();
+  const port = await freePort();
+  await using host = new Cli(["register", "anchor", "--", ...journal.command()], {
+    ROLLCALL_BUS_PORT: `${port}`,
+    ROLLCALL_CLUSTER: "strict",
+  });
+  await journal.started(1);
+  await using node = await startNode({ cluster: "strict", name: "a", bus: embeddedBus({ port }) });
+  const held = await node.strictNames.register("job", node.spawn());
+  expect(held.isHeld()).toBe(true);
+  host.signal("SIGSTOP");
+  try {
+    await eventually(() => held.signal.aborted);
+  } finally {
+    host.signal("SIGCONT");
+  }
+  expect(held.isHeld()).toBe(false);
+  const next = await node.strictNames.register("job", node.spawn(), { wait: true });
+  expect(next.token).toBeGreaterThan(held.token);
+});

@@ -72,7 +72,7 @@ export class Simulation {
     if (setup !== undefined) sandbox.fileStore = sandbox.objects;
   }
 
-  /** The nodes that have joined and were neither killed nor stopped, in the order in which they were started. */
+  /** The nodes that have joined and were not ended with `kill` or `stop`, in the order in which they were started. */
   get nodes(): readonly ClusterNode[] {
     return this.#world.present.flatMap(({ node, state }) =>
       node !== undefined && state === "running" ? [node] : [],
@@ -263,7 +263,7 @@ export class Simulation {
     return this.#start(name);
   }
 
-  /** Stops the node gracefully. */
+  /** Stops the node like `node.stop()`, without a drain, and ends its timers. To test a handover, await `node.drain()` first. */
   async stop(node: SimulatedNode): Promise<void> {
     const member = this.#member(node);
     await this.#world.stop(member);

@@ -20,7 +20,8 @@ export interface Role<T> {
 export interface SingletonRole<T> extends Role<T> {
   /**
    * Ends this run, for example because its connection has closed: `signal` aborts, `stop` runs, the error is logged, and the job starts
-   * again. That takes about a second, and up to a minute after quick repeats. Does nothing once `signal` has aborted.
+   * again. That takes about a second, and up to a minute after quick repeats. Another node may take over sooner. Does nothing once
+   * `signal` has aborted.
    *
    * A `start` that is still running delays that: see `abandonStartMs` in `SingletonOptions`.
    */
@@ -70,7 +71,10 @@ export interface Singleton {
    * @throws TimeoutError, which names the error of a failed `start`; BusClosedError
    */
   ready(options?: WaitingOptions): Promise<void>;
-  /** Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. */
+  /**
+   * Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. If no other node
+   * can take the job, the state is lost.
+   */
   leave(): Promise<void>;
 }
 
@@ -79,8 +83,8 @@ export interface Singleton {
  * cause a warning.
  *
  * A `start` that loops instead of returning should end on `signal`. Without `strict`, another node takes over regardless 30 s after
- * `leave()`, or when a drain ends. If `limits.singletonMs` is set, `signal` aborts after that time and another node takes over,
- * unless `start` has failed on all others. If an abandoned `start` succeeds later, its `stop` runs.
+ * `leave()`, or when a drain ends. If `limits.singletonMs` is set and `strict` is not, `signal` aborts after that time and another
+ * node takes over, unless `start` has failed on all others. If an abandoned `start` succeeds later, its `stop` runs.
  */
 export type Started<T> = StartResult<T> | Promise<StartResult<T>>;
 

@@ -70,3 +70,11 @@ test("each discard reason has a row in lost-data.md", () => {
   expect(reasons).toContain("mailboxFull");
   expect(reasons.filter((reason) => !rows.some((row) => row.includes(`\`${reason}\``)))).toEqual([]);
 });
+
+test.each(["docs/guides/deploy.md", "examples/deploy/compose.yaml", "examples/deploy/kubernetes.yaml"])(
+  "%s uses the version of NATS that nats.md names",
+  (file) => {
+    const [, version] = /Run nats-server ([\d.]+\d)/.exec(readFileSync("docs/nats.md", "utf8")) ?? [];
+    expect(readFileSync(file, "utf8")).toContain(`nats:${version}-alpine`);
+  },
+);

@@ -79,6 +79,12 @@ describe("a node that NATS refuses at startup", () => {
     },
   );
 
+  test("a node starts without the permissions for its inbox", async () => {
+    const server = keep(await NatsServer.start({ config: user('publish: ["rc.>"], subscribe: ["rc.>"]') }));
+    const node = await join(server, "a", login);
+    expect(node.nodes().map(({ state }) => state)).toEqual(["up"]);
+  });
+
   test("node startup fails if a protocol line exceeds the server's max_control_line", async () => {
     const server = keep(await NatsServer.start({ config: "max_control_line: 70" }));
     await expect(join(server, "a", { user: "u" })).rejects.toThrow(/maximum control line exceeded/i);

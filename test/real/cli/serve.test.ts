@@ -1,7 +1,10 @@
+import { once } from "node:events";
+import { get } from "node:http";
 import { connect } from "node:net";
 import { describe, expect, test } from "vitest";
-import { Cli } from "../../support/cli/command.ts";
+import { Cli, rollcall } from "../../support/cli/command.ts";
 import { eventually } from "../../support/eventually.ts";
+import { ServiceProcess } from "../../support/http/service-process.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { SilentServer } from "../../support/servers/silent-server.ts";
 
@@ -33,5 +36,37 @@ describe("`rollcall serve` terminated during startup", () => {
     cli.signal("SIGTERM");
     await eventually(() => cli.hasEnded);
     expect([await cli.ended(), cli.stdout, cli.stderr]).toStrictEqual([0, "", ""]);
+  });
+});
+
+async function serve(...flags: string[]): Promise<ServiceProcess> {
+  return ServiceProcess.start({ env: { ROLLCALL_BUS_PORT: `${await freePort()}` }, flags });
+}
+
+test("`rollcall serve` shortens a linger time that would outlast its deadline", async () => {
+  await using server = await serve("--linger-ms", "600000", "--deadline-ms", "4000");
+  server.signal("SIGTERM");
+  await eventually(async () => (await fetch(`${server.url}/readyz`)).status === 503);
+  await eventually(() => server.hasEnded);
+  expect(await server.ended(), server.output).toBe(0);
+});
+
+test("`rollcall serve` on loopback accepts a proxy's host name only from --allow-host", async () => {
+  await using server = await serve("--allow-host", "listed.example");
+  async function statusFor(host: string): Promise<number> {
+    const [response] = await once(get(`${server.url}/v1/nodes`, { headers: { host } }), "response");
+    return response.resume().statusCode;
+  }
+  expect([await statusFor("listed.example"), await statusFor("other.example")]).toEqual([200, 403]);
+});
+
+test.each([
+  ["ROLLCALL_NODE", "a/b"],
+  ["ROLLCALL_PROBE_PORT", "none"],
+])("an invalid %s also stops commands other than `rollcall serve`", async (name, value) => {
+  const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, [name]: value };
+  expect(await rollcall(["nodes"], variables)).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining(name),
   });
 });

@@ -47,6 +47,24 @@ async function resultOf<T>(command: Command, name: string, variables: NodeJS.Pro
   return JSON.parse(program.stdout);
 }
 
+test("a node ignores the fake timers of node:test if they are enabled after the import", async () => {
+  expect(await resultOf([process.execPath], "node-fake-timers")).toBe("TIMEOUT");
+});
+
+describeWith("bun", "bun test", (bun) => {
+  test("fake timers stop a node's timers", async () => {
+    const bus = { ROLLCALL_BUS_PORT: `${await freePort()}` };
+    await using program = start([bun, "test"], ["./bun-fake-timers.mjs"], bus);
+    expect(await program.ended(), program.output).toBe(0);
+    expect(JSON.parse(program.lines.at(-1) ?? "")).toEqual({ real: "TIMEOUT", fake: "waiting" });
+  });
+});
+
+test("workers of node:cluster take turns on a shared probe port, but not on their own ports", async () => {
+  const PROBE_PORTS = [await freePort(), await freePort(), await freePort()].join();
+  expect(await resultOf([process.execPath], "cluster-probes", { PROBE_PORTS })).toEqual([2, 1, 1]);
+});
+
 for (const [runtime, ...flags] of RUNTIMES)
   describeWith(runtime, runtime, (program) => {
     const command: Command = [program, ...flags];

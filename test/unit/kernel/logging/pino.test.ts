@@ -32,6 +32,27 @@ test.each<[string, () => Logger]>([
   expect(lines).toContainEqual(expect.objectContaining({ msg: "A handler threw an error.", error: printed }));
 });
 
+test.each<[string, LoggerOptions, number]>([
+  ["the default base", {}, 2],
+  ["a base without pid", { base: { hostname: "web-1" } }, 1],
+])("pino with %s logs a process's pid, and adds its own only by default", async (_name, options, count) => {
+  const texts: string[] = [];
+  await simulate({
+    seeds: 1,
+    nodes: 1,
+    options: { logger: pino(options, { write: (line) => void texts.push(line) }) },
+    async workload(sim) {
+      for (const node of sim.nodes) {
+        const failing = node.spawn(() => Promise.reject(error));
+        node.send(failing, "pay");
+        await sim.sleep(10);
+        const line = texts.find((text) => text.includes(`"pid":"${failing.pid}"`));
+        expect(line?.match(/"pid":/g)).toHaveLength(count);
+      }
+    },
+  });
+});
+
 test("pino prints errors in any field, but only in Rollcall's lines", () => {
   const logger = pino({}, stream);
   safeLogger(logger).warn({ reason: error, error: "text" }, "ours");

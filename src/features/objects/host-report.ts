@@ -1,4 +1,5 @@
 import { messageOf } from "../../kernel/errors/errors.ts";
+import { valueOfReply } from "./messages.ts";
 import type { Key } from "./store.ts";
 
 /** The status report that a host sends on request. Newer versions may add fields. */
@@ -40,8 +41,9 @@ export function reasonOf(error: unknown): string {
 
 /** Parses a host's reply. Returns undefined if it is not a report. */
 export function readReport(answer: unknown): HostReport | undefined {
-  if (!Array.isArray(answer) || typeof answer[1] !== "object" || answer[1] === null) return undefined;
-  const { active, awaited, failing, storeFailure } = answer[1] as Partial<HostReport>;
+  const report = valueOfReply(answer);
+  if (typeof report !== "object" || report === null) return undefined;
+  const { active, awaited, failing, storeFailure } = report as Partial<HostReport>;
   if (typeof active !== "number" || typeof awaited !== "object" || !Array.isArray(failing)) return undefined;
   return { active, awaited, failing, storeFailure };
 }

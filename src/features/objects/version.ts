@@ -4,6 +4,14 @@
  */
 export type Version = readonly [tag: number, seq: number, turn: bigint | undefined];
 
+export function tagOf([tag]: Version): number {
+  return tag;
+}
+
+export function turnOf([, , turn]: Version): bigint | undefined {
+  return turn;
+}
+
 export function isSameVersion(one: Version, other: Version | undefined): boolean {
   return one[0] === other?.[0] && one[1] === other[1] && one[2] === other[2];
 }

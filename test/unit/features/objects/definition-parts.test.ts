@@ -12,11 +12,11 @@ import { hostMetaOf } from "../../../../src/features/objects/host-meta.ts";
 import {
   CALL,
   type CallLink,
+  decodeRequest,
   FIND,
   HANDOVER,
   PROBE,
   REPORT,
-  readRequest,
   STATES,
   UNWATCH,
 } from "../../../../src/features/objects/messages.ts";
@@ -76,17 +76,15 @@ test.each<[string, unknown[], [index: number, value: unknown][]]>([
     ],
   ],
 ])("a node rejects a %s request with a malformed field", (_label, request, changes) => {
-  expect(readRequest(request)).toBe(request);
+  expect(decodeRequest(request).kind).toBe(request[0]);
   for (const [index, value] of changes)
-    expect(() => readRequest(request.with(index, value))).toThrow(MalformedError);
+    expect(() => decodeRequest(request.with(index, value))).toThrow(MalformedError);
 });
 
 test("a status request asks for a store check only if its flag is true", () => {
-  expect([[REPORT], [REPORT, 1], [REPORT, true]].map((request) => readRequest(request)[1])).toEqual([
-    false,
-    false,
-    true,
-  ]);
+  expect([[REPORT], [REPORT, 1], [REPORT, true]].map((request) => decodeRequest(request))).toEqual(
+    [false, false, true].map((checksStore) => ({ kind: REPORT, checksStore })),
+  );
 });
 
 test("the arguments of an object call must be an array", () => {

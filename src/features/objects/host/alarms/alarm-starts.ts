@@ -2,7 +2,7 @@ import { messageOf } from "../../../../kernel/errors/errors.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
 import type { Cancel } from "../../../../kernel/time/clock.ts";
 import type { Cluster } from "../../cluster.ts";
-import { FULL, type HostReply, NOT_STARTED } from "../../messages.ts";
+import { decodeReply, FULL, type HostReply, NOT_STARTED } from "../../messages.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { WAKE_AHEAD_MS } from "../activation/alarm.ts";
@@ -131,8 +131,10 @@ export class AlarmStarts {
 
   #onRefused(id: ObjectId, answer: HostReply, failures: number): void {
     const { key, type } = id;
-    if (answer[0] === NOT_STARTED || answer[0] === FULL) {
-      const error = answer[0] === FULL ? `${answer[1]} (${answer[2]}) is reached.` : messageOf(answer[1]);
+    const reply = decodeReply(answer);
+    if (reply.kind === NOT_STARTED || reply.kind === FULL) {
+      const error =
+        reply.kind === FULL ? `${reply.limit} (${reply.allowed}) is reached.` : messageOf(reply.cause);
       this.#cluster.log.warn({ object: type, key, error }, FAILED);
     }
     const text = textOfKey(key);

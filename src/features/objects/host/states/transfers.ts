@@ -3,7 +3,7 @@ import type { Cancel } from "../../../../kernel/time/clock.ts";
 import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
 import { Envelope } from "../../../../kernel/values/value.ts";
 import type { NodeCore } from "../../../../node/core.ts";
-import { FULL, type HostReply, type StateChunk, VALUE } from "../../messages.ts";
+import { type ChunkFields, FULL, type HostReply, VALUE } from "../../messages.ts";
 import { chunkBytesOf, type StateReply, type StateRequest } from "../../states/protocol.ts";
 
 /** The memory of all unfinished transfers of one host: a few of the largest states. */
@@ -32,7 +32,7 @@ export class Transfers {
   }
 
   async receive(
-    [, id, offset, total = 0, chunk]: StateChunk,
+    { chunk, id, offset, total = 0 }: ChunkFields,
     run: (request: StateRequest) => Promise<StateReply>,
   ): Promise<ChunkReply> {
     const held = this.#take(id);

@@ -56,7 +56,7 @@ describe("finding an object", () => {
   test("a pid lookup is retried after a lost reply, and leaves no timer", async () => {
     const { clock, found, lookup } = setUp();
     expect(lookup.onError(new Error("No reply"))).toBe(true);
-    lookup.onReply([VALUE, "pid"]);
+    lookup.onReply({ kind: VALUE, value: "pid" });
     expect([await found, lookup.isDone(), clock.pending]).toEqual(["pid", true, 0]);
   });
 

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { objectTypesOf } from "../../../../../src/api/overview.ts";
 import { defineObject } from "../../../../../src/features/objects/define.ts";
 import { displayHostMeta } from "../../../../../src/features/objects/host-meta.ts";
-import { CALL, FIND, HANDOVER, PROBE, readRequest } from "../../../../../src/features/objects/messages.ts";
+import { CALL, decodeRequest, FIND, HANDOVER, PROBE } from "../../../../../src/features/objects/messages.ts";
 import type { ObjectStore } from "../../../../../src/features/objects/store.ts";
 import { memoryObjects } from "../../../../../src/features/objects/stores/memory.ts";
 import type { HostOptions } from "../../../../../src/features/objects/types.ts";
@@ -127,7 +127,7 @@ test.each<[string, unknown]>([
   ["a deadlock probe whose payload is null", [PROBE, "x", null]],
   ["a handover whose shard number is a string", [HANDOVER, "1", []]],
 ])("a hosting node rejects a malformed request: %s", (_label, request) => {
-  expect(() => readRequest(request)).toThrow("not a request");
+  expect(() => decodeRequest(request)).toThrow("not a request");
 });
 
 test("a failed query for due alarms in the store is logged", async () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Transfers } from "../../../../../src/features/objects/host/states/transfers.ts";
-import { FULL, STATES, VALUE } from "../../../../../src/features/objects/messages.ts";
+import { FULL, VALUE } from "../../../../../src/features/objects/messages.ts";
 import { pack } from "../../../../../src/kernel/values/msgpack.ts";
 import type { NodeCore } from "../../../../../src/node/core.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";
@@ -14,7 +14,7 @@ function setUp() {
   const cluster = { core: { clock, message: { bytes: 64 } } };
   const transfers = new Transfers(cluster.core as unknown as NodeCore);
   const send = (id: string, offset: number, total?: number, chunk?: Uint8Array) =>
-    transfers.receive([STATES, id, offset, total, chunk] as never, async () => ({
+    transfers.receive({ id, offset, total, chunk } as never, async () => ({
       kind: "done",
       result: "x".repeat(100),
     }));

@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { NEAR_MS } from "../../../../../src/features/objects/host/activation/alarm.ts";
 import { StateChange } from "../../../../../src/features/objects/host/states/state-change.ts";
 import { StateRequests } from "../../../../../src/features/objects/host/states/state-requests.ts";
-import { FULL, NOT_OWNER, NOT_STARTED, STATES } from "../../../../../src/features/objects/messages.ts";
+import { FULL, NOT_OWNER, NOT_STARTED } from "../../../../../src/features/objects/messages.ts";
 import { shardOf } from "../../../../../src/features/objects/shards.ts";
 import type { ObjectRecord, ObjectStore } from "../../../../../src/features/objects/store.ts";
 import { StoreClient } from "../../../../../src/features/objects/stores/client/store-client.ts";
@@ -195,7 +195,10 @@ function serve(store?: Parameters<typeof fakeHost>[0], otherOwner?: string) {
   });
   const ask = async (request: object): Promise<unknown> => {
     const bytes = pack(request);
-    const reply = await requests.receive([STATES, "id", 0, bytes.length, bytes], fake.context as never);
+    const reply = await requests.receive(
+      { id: "id", offset: 0, total: bytes.length, chunk: bytes },
+      fake.context as never,
+    );
     return unpack((reply as Envelope<never>).message[1][1]);
   };
   return { ...fake, acquire, ask };

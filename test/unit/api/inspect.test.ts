@@ -134,6 +134,26 @@ test("counts rank the cluster's labels, which end before a string", () =>
       expect((await a.inspect({ node })).nodes).toEqual([{ id: b.id, status: "ok" }]);
   }));
 
+test.each([
+  ["double-quoted string", '"secret"'],
+  ["single-quoted string", "'secret'"],
+  ["template string", "`secret`"],
+  ["regular expression", "/secret/"],
+  ["comment", "/* secret */ 1"],
+])("a label ends before a %s in its handler", (_, source) =>
+  inCluster(async (a) => {
+    // Built from text, because the formatter and the compiler rewrite quotes and remove comments.
+    const handler: () => unknown = new Function(`return () => ${source}`)();
+    a.spawn(handler);
+    createPubSub(a).subscribe("news", handler);
+    const { counts } = await a.inspect({ windowMs: 0 });
+    expect(counts.map(({ kind, label }) => `${kind} ${label}`).sort()).toEqual([
+      "listener () => ",
+      "process () => ",
+    ]);
+  }),
+);
+
 test("a dominant group survives over 10,000 others", () =>
   inCluster(async (a) => {
     const inspection = a.inspect({ limit: 1 });

@@ -180,6 +180,34 @@ test("sends do not wait for a hung host, so they cannot delay stop()", async () 
   });
 });
 
+test("waiting sends are dropped and counted when their host stalls", async () => {
+  await run(async ({ handled, host, send, sender, sim }) => {
+    // The host reads nothing, but its heartbeats still arrive. A paused host would also be suspect.
+    sim.clog(sender, host, 6_000);
+    for (const entry of ENTRIES) send(entry);
+    await sim.sleep(2_000);
+    expect(sender.stats().messages.undelivered).toBe(0);
+    await sim.sleep(3_000);
+    const { cluster, messages } = sender.stats();
+    expect(cluster["membership.suspicions"]).toBe(0);
+    expect(messages.undelivered).toBeGreaterThan(ENTRIES.length / 3);
+    sim.heal();
+    await sim.sleep(8_000);
+    expect(handled).toHaveLength(ENTRIES.length - messages.undelivered);
+  });
+});
+
+test("sends to a suspect host do not wait for room", async () => {
+  await run(async ({ host, send, sender, sim }) => {
+    // Nothing is queued for the host until it is suspect, so it does not count as stalled.
+    sim.pause(host);
+    await sim.eventually(() => sender.stats().cluster["membership.suspicions"] === 1);
+    for (const entry of ENTRIES) send(entry);
+    await sim.sleep(1);
+    expect(sender.stats().messages.undelivered).toBeGreaterThan(ENTRIES.length / 3);
+  });
+});
+
 test("flushed() does not wait for the methods of object sends", async () => {
   await run(async ({ handled, send, sender }) => {
     for (const entry of ENTRIES.slice(0, 40)) send(entry);

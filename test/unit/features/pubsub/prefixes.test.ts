@@ -149,6 +149,26 @@ describe.each(["table", "bus"] as const)("prefixes with routing %s", (routing) =
       { outboundBytes: 2 ** 21 },
     ));
 
+  test("the copies for prefixes count against limits.outboundBytes", () =>
+    run(
+      async ({ nodes, other, own, sim }) => {
+        const lists = ["", "a", "ab"].map((prefix) => collect(own, prefix));
+        await nodes[0].settled();
+        sim.disconnect(nodes[1]);
+        await sim.sleep(10);
+        let sent = 0;
+        expect(() => {
+          for (; sent < 100; sent += 1) other.broadcast("ab", "x".repeat(10_000));
+        }).toThrow("limits.outboundBytes");
+        // Eleven messages fit. On the bus, a broadcast takes four: one for the topic, and one for each prefix.
+        expect(sent).toBe(routing === "bus" ? 2 : 11);
+        sim.reconnect(nodes[1]);
+        await sim.sleep(2_000);
+        expect(lists.map(({ length }) => length)).toEqual([sent, sent, sent]);
+      },
+      { outboundBytes: 119_000 },
+    ));
+
   test("the real topic's schema applies once", () =>
     run(async ({ node, other, sim }) => {
       const messages = { a: z.never(), a1: z.number().transform((count) => count + 1) };

@@ -5,6 +5,8 @@ const FILES: Readonly<Record<string, readonly string[]>> = {
     "real/tools/model.",
     "real/tools/project-commands.",
     "real/tools/test-target.",
+    "real/types/api-report.",
+    "unit/build-replacement.",
     "unit/count.",
     "unit/model.",
     "unit/name-history.",
@@ -13,18 +15,19 @@ const FILES: Readonly<Record<string, readonly string[]>> = {
   "they test the benchmarks": ["real/tools/bench", "unit/bench/"],
   "they test the simulator's own checks, or patch the release's source text": ["unit/sim/"],
   "they compare dist/ with build/, which here also has the release's modules": ["real/package/bundle."],
-  "they draw seeds from a hash of the source, for the release's checkers": ["sim/fresh."],
   "they install Next.js": ["next/"],
 };
 
 export const LEFT_OUT_TITLES = [
-  // It races a join against an emit, and can fail on the release's own build. Today's copy of the test separates the two.
-  "when a long-disconnected Socket.IO emitter returns",
   // These compare the release's docs or programs with today's sources, so any addition or rewording would fail them.
   "the API reference covers every",
   "the troubleshooting page lists every error code",
   "the troubleshooting page quotes warnings",
   "every sub-path of the package is imported",
+  "observability.md lists exactly the metrics",
+  // These import internal modules from build/ by their paths.
+  "minifying renames no class",
+  "Redis replies are recognized in a minified bundle",
 ];
 
 export function whyLeftOut(file: string): string | undefined {

@@ -9,13 +9,12 @@ import { redisObjects } from "../../../../src/redis.ts";
 import { s3Objects } from "../../../../src/s3.ts";
 import { WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { describeUnless } from "../../../support/optional.ts";
-import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
+import { buildRelease, RELEASE_0_6_0, whyNoRelease } from "../../../support/package/released-build.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
 import { S3Server } from "../../../support/servers/s3-server.ts";
 
-const RELEASE_0_6_0 = "380389df";
 const HOUR_MS = 3_600_000;
 const current = { defineObject, fileObjects, natsBus, postgresObjects, redisObjects, s3Objects, startNode };
 type Library = typeof current;

@@ -22,6 +22,8 @@ export interface AppendCallRecord {
   readonly isTriggeredByAlarm: boolean;
   /** Whether the call came from another object. */
   readonly isFromAnotherObject?: boolean;
+  /** How often the program has made the call. Its own repeats are new calls, which need not keep the first one's place. */
+  callCount: number;
   executionCount: number;
   /** The number of calls that are still in flight, or whose caller has crashed. */
   pendingCallCount: number;
@@ -46,14 +48,16 @@ export class ObjectCallHistory {
   }
 
   recordCall(
-    call: Omit<AppendCallRecord, "executionCount" | "pendingCallCount" | "attemptOutcomes">,
+    call: Omit<AppendCallRecord, "callCount" | "executionCount" | "pendingCallCount" | "attemptOutcomes">,
   ): AppendCallRecord {
     const entry: AppendCallRecord = this.#appendCalls.get(call.appendedText) ?? {
       ...call,
+      callCount: 0,
       executionCount: 0,
       pendingCallCount: 0,
       attemptOutcomes: new Set(),
     };
+    entry.callCount += 1;
     entry.pendingCallCount += 1;
     this.#appendCalls.set(entry.appendedText, entry);
     return entry;
@@ -116,7 +120,6 @@ export class ObjectCallHistory {
         callerNodeId,
         isTriggeredByAlarm,
         isFromAnotherObject = false,
-        hasIdempotencyKey,
         pendingCallCount,
         appendedText,
       } = entry;
@@ -137,7 +140,7 @@ export class ObjectCallHistory {
       if (
         isTriggeredByAlarm ||
         isFromAnotherObject ||
-        hasIdempotencyKey ||
+        entry.callCount > 1 ||
         position === undefined ||
         !attemptOutcomes.has("done")
       )

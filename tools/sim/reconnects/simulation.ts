@@ -5,7 +5,7 @@ import { defineService } from "../../../src/features/services/define.ts";
 import { RollcallError } from "../../../src/kernel/errors/errors.ts";
 import { pause } from "../../../src/kernel/time/clock.ts";
 import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
-import { INVARIANT_QUEUE_ARRIVES } from "./invariants.ts";
+import { INVARIANT_QUEUE_ARRIVES, INVARIANT_RETRY_KEEPS_PLACE } from "./invariants.ts";
 import type { Traffic } from "./plan.ts";
 
 /** Longer than any run, so that a timeout never ends an operation. */
@@ -110,6 +110,9 @@ export class ReconnectSimulation extends DurableObjectSimulation {
         add: ({ state }, id: number) => {
           // A call with an id may run again if its change was not saved, so only the state counts.
           if (kind === "objectCallWithId" && !state.ids.includes(id)) this.#operation(id).effects = 0;
+          const lastId = state.ids.at(-1) ?? -1;
+          if (id < lastId)
+            this.reportViolation(INVARIANT_RETRY_KEEPS_PLACE, `call ${id} ran after ${lastId}`);
           state.ids.push(id);
           return this.#handleCall(id);
         },

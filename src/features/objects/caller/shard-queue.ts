@@ -1,0 +1,81 @@
+import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import type { QueuePlace } from "../messages.ts";
+
+/** A shard's number, or the text of a key for the queue of one object. */
+export type QueueName = number | string;
+
+/** An unanswered request with an `id`. */
+export interface IdRequest extends Linked<IdRequest> {
+  readonly serial: number;
+}
+
+/** One node's unanswered calls to a shard, or to one object. `CallRouter` sends them. */
+export class ShardQueue<Call> {
+  readonly name: QueueName;
+  /** The shard whose owner gets the calls. It changes only in an object's queue, where it begins as a guess. */
+  shard: number;
+  isGuess: boolean;
+  /** Calls that are waiting to be sent or resent. */
+  waiting: Call[];
+  /** Number of calls in flight to `owner`. No other owner is used until they complete, which keeps calls in order. */
+  inFlight = 0;
+  owner: Pid | undefined;
+  /** The host that replied that it is not the owner, or that the outbox has no room for. Cleared at the next host update or retry. */
+  refusedBy: Pid | undefined;
+  /** True if the outbox refused the latest attempt, and that send waits for room. */
+  waitsForRoom = false;
+  /** The missing reply to the latest call that may not overtake others, and whether nothing is sent until it comes. */
+  lastReply: Promise<unknown> | undefined;
+  awaitsLastReply = false;
+
+  // The owner knows the queue by `#id`. The fields below count from when it got that id.
+  #id = 0;
+  /** How many sent-back calls have arrived here. See `SentBackCalls`. */
+  returned = 0;
+  /** The owner's highest count of them that has arrived. It exceeds `returned` by the calls that it counted without this node's knowledge. */
+  reported = 0;
+  /** How many calls the owner may have counted so: those that ended without a reply, or are retried after a move. */
+  unsure = 0;
+  /** True if the owner has missed a request with an `id`. See `RetryOrder`. */
+  hasGap = false;
+  #idSerial = 0;
+  /** In the order of sending. Created on demand, because most queues have one call, without an `id`. */
+  #idRequests: LinkedList<IdRequest> | undefined;
+
+  constructor(name: QueueName, shard: number, first: Call) {
+    this.name = name;
+    this.shard = shard;
+    this.isGuess = typeof name === "string";
+    this.waiting = [first];
+  }
+
+  /** Gives the queue a new id. Only safe with no call in flight, or a later call could overtake an earlier one. */
+  reset(id: number): void {
+    this.#id = id;
+    this.returned = 0;
+    this.reported = 0;
+    this.unsure = 0;
+    this.hasGap = false;
+    this.#idSerial = 0;
+  }
+
+  /** Returns the place of the next request. */
+  nextPlace(hasId: boolean): QueuePlace {
+    return {
+      queueId: this.#id,
+      // Replies arrive in order, so no call up to `reported` is still on its way back.
+      sentBack: Math.max(this.returned, Math.min(this.reported, this.returned + this.unsure)),
+      idSerial: hasId ? ++this.#idSerial : undefined,
+      follows: this.#idRequests?.newest?.serial,
+    };
+  }
+
+  /** Makes later requests follow this one, until it is removed from its list. */
+  addIdRequest(serial: number): IdRequest {
+    const request = { serial, older: undefined, newer: undefined, list: undefined };
+    this.#idRequests ??= new LinkedList();
+    this.#idRequests.push(request);
+    return request;
+  }
+}

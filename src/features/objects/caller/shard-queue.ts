@@ -28,6 +28,8 @@ export class ShardQueue<Call> {
   /** The missing reply to the latest call that may not overtake others, and whether nothing is sent until it comes. */
   lastReply: Promise<unknown> | undefined;
   awaitsLastReply = false;
+  /** True while nothing is sent, until the calls that a gap has sent back have arrived. */
+  awaitsRoundTrip = false;
 
   // The owner knows the queue by `#id`. The fields below count from when it got that id.
   #id = 0;

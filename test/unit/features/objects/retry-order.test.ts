@@ -115,6 +115,34 @@ test("a lost call that is aborted does not hold up later calls", () =>
     expect([await later, await entries()]).toEqual(["ok", [1]]);
   }));
 
+test("calls through self.object get past a lost one over a slow link", () =>
+  onStage(
+    async ({ caller, entries, host, sim }) => {
+      const Feeder = defineObject("feeder", {
+        state: () => 0,
+        calls: {
+          start: () => undefined,
+          feed: async (self) => {
+            const calls: Promise<unknown>[] = [];
+            for (const entry of range(30)) {
+              if (entry === 2) sim.heal();
+              calls.push(self.object(Log, "x", { id: `${entry}` }).add(entry));
+              await sim.sleep(entry < 2 ? 100 : 10);
+            }
+            await Promise.all(calls);
+          },
+        },
+      });
+      caller.host(Feeder);
+      await sim.settle();
+      await caller.object(Feeder, "y").start();
+      sim.deafen(caller, host);
+      await caller.object(Feeder, "y").feed();
+      expect(await entries()).toEqual(range(30));
+    },
+    { delayMs: [60, 80] },
+  ));
+
 /** Loses the replies to the calls that `begin` makes, and then has the caller notice that. */
 async function loseReplies({ caller, host, sim }: Stage, begin: () => Promise<string>[], forMs = 300) {
   sim.deafen(host, caller);
@@ -132,6 +160,24 @@ test("a call whose error was lost does not run again behind a later call", () =>
     expect(await entries()).toEqual([2]);
     // The program's own retry is a new call.
     expect([await add(-1), await entries()]).toEqual(["ok", [2, -1]]);
+  }));
+
+test("a repeated error keeps its cause", () =>
+  onStage(async (stage) => {
+    let runs = 0;
+    const fail = () => {
+      throw new Error(`run ${++runs}`, { cause: Object.assign(new Error("reset"), { code: "ECONNRESET" }) });
+    };
+    const Flaky = defineObject("flaky", { state: () => 0, calls: { fail, pass: () => "ok" } });
+    stage.host.host(Flaky);
+    await stage.sim.settle();
+    await stage.caller.object(Flaky, "x").pass();
+    const flaky = stage.caller.object(Flaky, "x", { id: "1" });
+    const begin = () => [
+      flaky.fail().catch(({ cause }) => `${cause.message} ${cause.cause.code}`),
+      flaky.pass(),
+    ];
+    expect(await loseReplies(stage, begin)).toEqual(["run 1 ECONNRESET", "ok"]);
   }));
 
 test("a call whose error was lost runs behind a later call if its object has moved", () =>

@@ -21,7 +21,7 @@ export type RefusalCause =
   | "version"
   /** A connection that `connect` refused or failed to answer, or whose user has expired or was disconnected meanwhile. */
   | "connect"
-  /** A connection over `limits.sockets`, or while draining. */
+  /** A connection over `limits.sockets`, while memory is short, or while draining. */
   | "full"
   /** A join of an unknown topic, or an event for a topic that the client has not joined. */
   | "topic"

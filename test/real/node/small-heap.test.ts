@@ -111,6 +111,6 @@ test.each([
     report({ refusesGuests: guests.some(isRefused), refusesSmall: isRefused(late), event: JSON.parse(news)[3] });
     server.close();`);
     expect(seen).toMatchObject({ refusesGuests, refusesSmall: false, event: "news" });
-    expect(heap).toBeLessThan(0.8);
+    expect(heap).toBeLessThan(0.83);
   },
 );

@@ -4,7 +4,7 @@ import { countValues, type Header, type Incoming } from "../protocol/frame-scan.
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "../protocol/wire.ts";
 import type { Services } from "../server-parts.ts";
 import type { ConnectionBudget } from "./budgets.ts";
-import { joinMemory } from "./join-budget.ts";
+import { checkMemory, joinMemory } from "./join-budget.ts";
 
 /** Rollcall's client gives up after 10 s, and should have the refusal by then. Other clients choose their own timeout. */
 const CLIENT_WAIT_MS = 9_700;
@@ -52,8 +52,8 @@ export interface FrameQueueOwner {
   process(arrival: Arrival): boolean;
   /** Answers a frame that is over the budget. */
   refuse(header: Header, frame: Incoming): void;
-  /** Answers a join whose parameters do not fit in the node's `JoinBudget`. */
-  refuseParams(header: Header): void;
+  /** Answers a join that does not fit in the node's `JoinBudget`. */
+  refuseJoin(header: Header): void;
   close(cause: "flooding" | "malformed"): void;
 }
 
@@ -69,7 +69,7 @@ export class FrameQueue {
   isPaused = false;
   /** True while frames are being started, and until the next turn after a slice. */
   isRunning = false;
-  readonly #services: Pick<Services, "counts" | "joinBudget" | "logger">;
+  readonly #services: Pick<Services, "counts" | "joinBudget" | "limits" | "logger">;
   readonly #owner: FrameQueueOwner;
   readonly #reader: Reader;
   readonly #budget: ConnectionBudget;
@@ -93,7 +93,7 @@ export class FrameQueue {
   #cancelPause: Cancel | undefined;
 
   constructor(
-    services: Pick<Services, "counts" | "joinBudget" | "logger">,
+    services: Pick<Services, "counts" | "joinBudget" | "limits" | "logger">,
     owner: FrameQueueOwner,
     reader: Reader,
     budget: ConnectionBudget,
@@ -116,7 +116,7 @@ export class FrameQueue {
       const isJoin = header.event === "phx_join";
       const paramsBytes = isJoin ? this.#paramsBytesOf(frame, bytes) : 0;
       // Also checked on arrival, because the waiting joins of many connections could fill the heap too.
-      if (this.#admitParams(header, paramsBytes))
+      if (this.#admitJoin(header, paramsBytes))
         this.#add({ frame, header, bytes, isJoin, paramsBytes, atMs: monotonicMs(), values: UNCOUNTED });
       else this.countExcess(1 + bytes / EXCESS_BYTES);
     } catch (error) {
@@ -187,9 +187,9 @@ export class FrameQueue {
   }
 
   /** Returns false if it has refused the join. */
-  #admitParams(header: Header, paramsBytes: number): boolean {
-    if (this.#services.joinBudget.hasRoom(paramsBytes, this.#budget.node.limits.joinsBytes)) return true;
-    this.#owner.refuseParams(header);
+  #admitJoin(header: Header, paramsBytes: number): boolean {
+    if (header.event !== "phx_join" || checkMemory(this.#services, paramsBytes)) return true;
+    this.#owner.refuseJoin(header);
     return false;
   }
 
@@ -265,7 +265,7 @@ export class FrameQueue {
 
   /** Returns false if the frame started no work. */
   #start(arrival: Arrival, nowMs: number): boolean {
-    if (!this.#admitParams(arrival.header, arrival.paramsBytes)) return false;
+    if (!this.#admitJoin(arrival.header, arrival.paramsBytes)) return false;
     this.#budget.take(arrival, nowMs);
     if (this.#owner.process(arrival)) return true;
     this.#budget.refund(nowMs);

@@ -10,7 +10,7 @@ export type ChannelLimits = {
   readonly joinBytes: number;
   /**
    * The estimated memory of the parameters of all joins on the node, in all its applications. Further joins are refused. By
-   * default there is no fixed limit, and joins are refused only when memory is short.
+   * default there is no fixed limit, and joins and connections are refused only when memory is short.
    */
   readonly joinsBytes?: number;
   /** The nesting depth of a client's payload. A deeper one is treated like a frame over `frameBytes`. Default: 100. */

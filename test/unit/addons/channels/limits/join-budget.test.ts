@@ -1,5 +1,6 @@
+import type { IncomingMessage } from "node:http";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { joinMemory } from "../../../../../src/addons/channels/limits/join-budget.ts";
+import { JoinBudget, joinMemory } from "../../../../../src/addons/channels/limits/join-budget.ts";
 import { ProcessMemory } from "../../../../../src/kernel/memory/process-memory.ts";
 import { serveWithoutSockets } from "../../../../support/channels/channels-connection.ts";
 import { Shells } from "../../../../support/clusters/shells.ts";
@@ -9,17 +10,32 @@ const PARAMS = { filter: "x".repeat(5_000) };
 
 async function serve(join: () => boolean | Promise<boolean>, limits = {}) {
   const node = await new Shells("join-budget").start("a");
-  const { app, connect, services } = serveWithoutSockets(node, { limits });
+  const { app, clients, connect, problems, services } = serveWithoutSockets(node, { limits });
   app.channel("notes:*", { join });
-  return { node, budget: services.joinBudget, ...connect() };
+  return { node, clients, connect, problems, budget: services.joinBudget, ...connect() };
 }
 
-/** Fills the share of joins, and reports that this part of the memory is in use. */
-function fill(budget: { used: number; bytes: number }, fraction: number) {
-  budget.used += budget.bytes;
-  const reading = [{ usedBytes: fraction * budget.bytes, limitBytes: budget.bytes }];
+/** Reports that this part of the memory is in use, including garbage. */
+function report({ bytes }: JoinBudget, fraction: number) {
+  const reading = [{ usedBytes: fraction * bytes, limitBytes: bytes }];
   const read = vi.spyOn(ProcessMemory.prototype, "read").mockReturnValue(reading);
   onTestFinished(() => read.mockRestore());
+  return reading;
+}
+
+/** Reports that the parameters of joins take this part of the memory. */
+function fill(budget: JoinBudget, fraction: number) {
+  budget.used += budget.bytes;
+  report(budget, fraction);
+}
+
+/** A budget whose last garbage collection left this part of the memory in use. Only the test collects again. */
+function budgetAfterCollection(fraction: number) {
+  const afterCollection = vi.spyOn(ProcessMemory.prototype, "afterCollection").mockReturnValue();
+  onTestFinished(() => afterCollection.mockRestore());
+  const budget = new JoinBudget();
+  afterCollection.mock.lastCall?.[0](report(budget, fraction));
+  return budget;
 }
 
 test.each([
@@ -31,7 +47,7 @@ test.each([
 ])("a join releases its parameters (%s)", async (_kind, topic, join, limits) => {
   const { budget, send, transport } = await serve(join, limits);
   send("1", "1", topic, "phx_join", PARAMS);
-  await eventually(() => transport.sent.length > 0 && budget.used === 0);
+  await eventually(() => transport.sent.length > 0 && budget.used === 0 && budget.parts === 1);
 });
 
 test("a close releases started and waiting joins", async () => {
@@ -39,7 +55,7 @@ test("a close releases started and waiting joins", async () => {
   for (let ref = 0; ref < 5; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);
   expect(budget.used).toBeGreaterThan(20_000);
   connection.closed();
-  await eventually(() => budget.used === 0);
+  await eventually(() => budget.used === 0 && budget.parts === 0);
 });
 
 test("a replaced or left join counts until its callback ends", async () => {
@@ -55,20 +71,69 @@ test("a replaced or left join counts until its callback ends", async () => {
   await eventually(() => budget.used === 0);
 });
 
-test("a full budget refuses other apps' joins, unless their parameters are tiny", async () => {
+test("a full budget refuses other apps' joins, even without parameters", async () => {
   const { budget, node } = await serve(() => true);
-  fill(budget, 0.8);
-  const { connection, send, transport } = serveWithoutSockets(node, { name: "other" }).connect();
-  send("1", "1", "room:1", "phx_join", PARAMS);
+  fill(budget, 0.93);
+  const { connect, problems } = serveWithoutSockets(node, { name: "other" });
+  const { send, transport } = connect();
+  send("1", "1", "room:1", "phx_join", {});
   expect(transport.take()[0]?.[4]).toMatchObject({ response: { reason: "rate limited" } });
-  send("2", "2", "room:1", "phx_join", { since: "x".repeat(50), _recent: 50 });
-  await eventually(() => connection.channels.has("room:1"));
+  expect(problems).toEqual([expect.stringContaining("joins take too much memory")]);
+});
+
+test("a full budget refuses connections, and serves the open ones", async () => {
+  const { budget, clients, send, transport } = await serve(() => true);
+  fill(budget, 0.93);
+  const request = { headers: {}, socket: {} } as IncomingMessage;
+  const query = new URLSearchParams({ vsn: "2.0.0", name: "bob" });
+  expect(await clients.admit(request, query, undefined)).toEqual({ kind: "full" });
+  send(null, "1", "phoenix", "heartbeat", {});
+  expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
+});
+
+test("a join is refused if memory has become short during its callback", async () => {
+  const { budget, send, transport } = await serve(async () => true);
+  send("1", "1", "notes:1", "phx_join", {});
+  fill(budget, 0.93);
+  await eventually(() => transport.sent.length === 1);
+  expect(transport.take()[0]?.[4]).toMatchObject({ response: { reason: "rate limited" } });
+});
+
+test("channels fill the memory before the next collection, and leaving makes room at once", () => {
+  const budget = budgetAfterCollection(0.85);
+  budget.parts += Math.ceil((0.08 * budget.bytes) / 8_000);
+  report(budget, 0.921);
+  expect(budget.hasRoom(0, undefined)).toBe(false);
+  budget.parts = Math.ceil(0.7 * budget.parts);
+  expect(budget.hasRoom(0, undefined)).toBe(true);
+  budget.parts += 1;
+  report(budget, 0.96);
+  expect(budget.hasRoom(0, undefined)).toBe(true);
+});
+
+test("the program's garbage refuses no join", () => {
+  const budget = budgetAfterCollection(0.5);
+  budget.used += budget.bytes / 4;
+  budget.parts += 100;
+  report(budget, 0.99);
+  expect(budget.hasRoom(0, undefined)).toBe(true);
 });
 
 test.each([
-  [0.68, "ok", "ok"],
-  [0.72, "error", "ok"],
-  [0.8, "error", "error"],
+  [0.93, 0.02, true],
+  [0.93, 0.03, false],
+  [1, 0.01, true],
+])("if the program fills %s of the memory and joins %s, another is admitted: %s", (own, joins, hasRoom) => {
+  const budget = budgetAfterCollection(own);
+  budget.used += joins * budget.bytes;
+  report(budget, own + joins);
+  expect(budget.hasRoom(0, undefined)).toBe(hasRoom);
+});
+
+test.each([
+  [0.9, "ok", "ok"],
+  [0.912, "error", "ok"],
+  [0.93, "error", "error"],
 ])("with %s of the memory in use, a large join gets %s and a small one %s", async (fraction, ...statuses) => {
   const { budget, send, transport } = await serve(() => true);
   fill(budget, fraction);
@@ -83,7 +148,7 @@ test.each([
   ["a token and several fields", { token: "x".repeat(3_000), locale: "en", zone: "UTC", tab: 1, since: 0 }],
 ])("a join with %s is admitted after large ones are refused", async (_kind, params) => {
   const { budget, send, transport } = await serve(() => true);
-  fill(budget, 0.72);
+  fill(budget, 0.912);
   send("1", "1", "notes:1", "phx_join", params);
   await eventually(() => transport.sent.length === 1);
   expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
@@ -97,7 +162,7 @@ test.each(["€", "\\u20ac"])("a string with %s counts twice, and the other stri
 
 test("limits.joinsBytes admits joins although memory is short", async () => {
   const { budget, send, transport } = await serve(() => true, { joinsBytes: Number.MAX_SAFE_INTEGER });
-  fill(budget, 0.8);
+  fill(budget, 0.93);
   send("1", "1", "notes:1", "phx_join", PARAMS);
   await eventually(() => transport.sent.length === 1);
   expect(transport.take()[0]?.[4]).toMatchObject({ status: "ok" });
@@ -115,7 +180,7 @@ test("a waiting join is refused if memory has become short by its turn", async (
   const { budget, connection, send, transport } = await serve(() => true, { eventsPerSecond: 20 });
   for (let ref = 0; ref < 43; ref += 1) send(ref, ref, `notes:${ref}`, "phx_join", PARAMS);
   const started = connection.channels.size;
-  fill(budget, 0.8);
+  fill(budget, 0.93);
   await eventually(() => transport.sent.length === 43);
   expect(started).toBeLessThan(43);
   expect(connection.channels.size).toBe(started);

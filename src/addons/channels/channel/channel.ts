@@ -10,7 +10,7 @@ import { monotonicMs, systemClock, withinConnectMs } from "../clock-and-random.t
 import type { ChannelDefinition, Definition, LiveDefinition } from "../definitions.ts";
 import type { HeldEvent } from "../history/held-events.ts";
 import type { HistorySubscription } from "../history/history.ts";
-import { checkMemory, NO_MEMORY } from "../limits/join-budget.ts";
+import { checkMemory, NO_MEMORY, PRESENCE_PARTS } from "../limits/join-budget.ts";
 import { ShareExceededError } from "../limits/user-objects.ts";
 import type { LiveSubscription } from "../live/live-objects.ts";
 import { ChannelPresence, defaultMeta } from "../presence/channel-presence.ts";
@@ -58,7 +58,8 @@ export class Channel implements ChannelView {
   #unanswered = 0;
   #runningCalls = 0;
   #hasCrashed = false;
-  #isSubscribed = false;
+  /** What the subscription counts in the `JoinBudget`. */
+  #parts = 0;
   #refusal: { readonly message: string | undefined; readonly renewal: true | undefined } | undefined;
   // The remaining fields are created on demand, to keep idle clients small.
   /** The result of an asynchronous `join`, which keeps the parameters in memory even if the client leaves. */
@@ -324,8 +325,8 @@ export class Channel implements ChannelView {
       this.services.counts.refused.join += 1;
       return this.#end(NO_MEMORY);
     }
-    this.#isSubscribed = true;
-    this.services.joinBudget.parts += 1;
+    this.#parts = definition.presence === false ? 1 : 1 + PRESENCE_PARTS;
+    this.services.joinBudget.parts += this.#parts;
     const feed =
       definition.kind === "live"
         ? this.#watch(definition, this.#argsOf(definition))
@@ -483,7 +484,7 @@ export class Channel implements ChannelView {
     this.#events?.take();
     if (this.#verdict !== undefined && !this.#join.hasAgreed)
       this.services.joinBudget.holdDuring(this.#verdict, this.#paramsBytes);
-    if (this.#isSubscribed) this.services.joinBudget.parts -= 1;
+    this.services.joinBudget.parts -= this.#parts;
     this.#release();
     if (this.#refusal !== undefined) this.#send("refused", JSON.stringify(this.#refusal));
     owner.report(

@@ -308,6 +308,7 @@ export class FrameQueue {
     if (arrival.header.event === "phx_leave") this.#leaveBytes += bytes;
     this.#queuedBytes += bytes;
     this.#budget.node.queuedBytes += bytes;
+    if (arrival.isJoin) this.#services.joinBudget.parts += sign;
     // A waiting join is not parsed yet. Its text takes at most two bytes for each character.
     this.#services.joinBudget.used += sign * Math.min(arrival.paramsBytes, 2 * arrival.bytes);
   }

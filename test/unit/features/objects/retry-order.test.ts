@@ -103,6 +103,28 @@ test.each([
   ),
 );
 
+test("a backlog of sends gets past a lost one over a narrow link", { tags: "slow" }, () =>
+  onStage(
+    async ({ caller, host, sim }) => {
+      let lastEntry = -1;
+      const add = (_: unknown, entry: number) => {
+        if (entry === lastEntry + 1) lastEntry = entry;
+      };
+      host.host(defineObject("tally", { state: () => 0, calls: { add } }));
+      await sim.settle();
+      const send = (entry: number) =>
+        caller.send({ object: "tally", key: "x" }, { call: "add", args: [entry], id: `${entry}` });
+      sim.deafen(caller, host);
+      send(0);
+      await sim.sleep(100);
+      sim.heal();
+      for (const entry of range(1_000).slice(1)) send(entry);
+      await sim.eventually(() => lastEntry === 999);
+    },
+    { seeds: 1, bytesPerSecond: 10_000 },
+  ),
+);
+
 test("a lost call that is aborted does not hold up later calls", () =>
   onStage(async ({ add, caller, entries, host, sim }) => {
     const controller = new AbortController();

@@ -45,6 +45,8 @@ interface BusOptions {
   readonly serverId?: string | undefined;
   /** Replaces the network's `bytesPerSecond` for this node. */
   readonly bytesPerSecond?: number | undefined;
+  /** Decides when the node reads its input. By default it does so at once. */
+  readonly read?: (deliver: () => void) => void;
 }
 
 /** A frame, with the state of its sender when it was published. */
@@ -139,6 +141,7 @@ export class MemoryNetwork {
       const pipe = (): Pipe => new Pipe(this.#options.clock, { bytesPerSecond });
       const socket = bytesPerSecond === undefined ? undefined : { up: pipe(), down: pipe() };
       const connection = new MemoryConnection(name, serverId, this.#transport, connectOptions, socket);
+      if (options.read !== undefined) connection.read = options.read;
       this.#connections.set(name, connection);
       return connection;
     };

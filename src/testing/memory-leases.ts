@@ -9,6 +9,7 @@ import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
+import type { ProcessClock } from "./process-clock.ts";
 
 /** The options of `memoryLeases`. */
 export interface MemoryLeasesOptions {
@@ -67,6 +68,8 @@ export class CuttableLeases implements MemoryLeaseStore {
   readonly opensLate: boolean = false;
   readonly servers: readonly string[];
   readonly settings: LeaseSettings;
+  /** In a simulation, the latest OS process of each node name. */
+  readonly processes = new Map<string, ProcessClock>();
   readonly #store: MemoryLeases;
   #cuts: Cut[] = [];
 
@@ -81,8 +84,10 @@ export class CuttableLeases implements MemoryLeaseStore {
   }
 
   open(options: LeaseOpenOptions): LeaseLinks {
-    // Schedule events on the node's own clock, which in a simulation may be paused or killed.
-    const onNodeClock = (run: () => void): void => void options.clock.after(0, run);
+    const process = this.processes.get(nameOfNode(options.clientName as NodeId));
+    // Schedule events on the node's own clock, which in a simulation may be busy, paused or killed.
+    const onNodeClock = (run: () => void): void =>
+      void (process?.isBusy === true ? process.read(run) : options.clock.after(0, run));
     return this.#store.open({
       ...options,
       onConnected: (server) => onNodeClock(() => options.onConnected(server)),

@@ -2,6 +2,8 @@ import type { KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../
 import { memoryObjects } from "../features/objects/stores/memory.ts";
 import { fraction, type Random } from "../kernel/random.ts";
 import { type Clock, pause } from "../kernel/time/clock.ts";
+import { ProcessClock } from "./process-clock.ts";
+import { currentProcess } from "./sandbox/process.ts";
 
 /** The minimum and maximum latency of the store, in milliseconds. */
 const DELAY_MS = [0.2, 5] as const;
@@ -84,6 +86,9 @@ export class SimulatedObjects implements ObjectStore {
     if (this.#faults.has("stall")) await new Promise<void>((resolve) => this.#resume.push(resolve));
     const answer = await run();
     await this.#delay();
+    const caller = currentProcess()?.clock;
+    if (caller instanceof ProcessClock && caller.isBusy)
+      await new Promise<void>((resolve) => caller.read(resolve));
     if (this.#faults.has("loseAnswers")) throw new Error("The answer of the simulated store was lost.");
     return answer;
   }

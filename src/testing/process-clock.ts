@@ -8,6 +8,18 @@ interface Timer {
   cancel: Cancel;
 }
 
+/** Where a job sits in a turn: in the middle of its timers, or before or after its end-of-turn callbacks. */
+export const JOB_POSITIONS = ["amongTimers", "beforeEndOfTurn", "afterEndOfTurn"] as const;
+
+/** The synchronous job that a busy process runs in each turn of its event loop. */
+export interface Job {
+  readonly jobMs: number;
+  readonly position: (typeof JOB_POSITIONS)[number];
+}
+
+/** Node.js gives each timer at least this delay, so a timer that is set after a job may have to wait for the next one. */
+const MIN_TIMER_MS = 1;
+
 /**
  * The clocks, timers and event loop of one simulated OS process. They can drift, and they pause and end with the process. After a
  * pause, all overdue timers fire before any input is read, as in Node.js.
@@ -27,6 +39,12 @@ export class ProcessClock implements Clock {
   /** The timers that became due during a pause. Undefined if the process is not paused. */
   #overdue: Timer[] | undefined;
   #isDead = false;
+  #job: Job | undefined;
+  /** The steps of a busy event loop. It outlives `#job`, until nothing waits in `#due` and `#unread`. */
+  #busyLoop: Iterator<number> | undefined;
+  readonly #due = new Set<Timer>();
+  readonly #unread: (() => void)[] = [];
+  #isStepSet = false;
 
   /** @param turnMs returns the duration of the next turn of the event loop */
   constructor(global: Clock, turnMs: () => number) {
@@ -39,6 +57,10 @@ export class ProcessClock implements Clock {
     return this.#overdue !== undefined;
   }
 
+  get isBusy(): boolean {
+    return this.#busyLoop !== undefined;
+  }
+
   now(): Now {
     const { monotonicMs, wallMs } = this.#local.now();
     // A timer's callback must see its due time as reached, despite rounding errors in the rate conversion.
@@ -48,7 +70,7 @@ export class ProcessClock implements Clock {
   after(delayMs: number, run: () => void, idleUntil?: IdleUntil): Cancel {
     if (this.#isDead) return () => {};
     const timer: Timer = {
-      dueMs: this.now().monotonicMs + Math.max(0, delayMs),
+      dueMs: this.now().monotonicMs + Math.max(this.isBusy ? MIN_TIMER_MS : 0, delayMs),
       run,
       idleUntil,
       cancel: () => {},
@@ -64,7 +86,23 @@ export class ProcessClock implements Clock {
   endOfTurn(run: () => void): void {
     if (this.#isDead) return;
     this.#turn.push(run);
-    this.#setTurn(this.#turnMs());
+    if (!this.isBusy) this.#setTurn(this.#turnMs());
+  }
+
+  /** Delivers input from a socket: at once, or with the next read if the process is busy. */
+  read(deliver: () => void): void {
+    if (this.isBusy) this.#unread.push(deliver);
+    else deliver();
+  }
+
+  /** Runs the job in every turn, until the returned function is called. A job that has begun runs to its end. */
+  keepBusy(job: Job): Cancel {
+    this.#job = job;
+    this.#busyLoop ??= this.#busyTurns();
+    this.#setStep(0);
+    return () => {
+      if (this.#job === job) this.#job = undefined;
+    };
   }
 
   setRate(rate: number): void {
@@ -92,7 +130,8 @@ export class ProcessClock implements Clock {
     for (const timer of late) this.#fire(timer);
     this.isResuming = false;
     read();
-    if (this.#turn.length > 0) this.#setTurn(0);
+    if (this.isBusy) this.#setStep(0);
+    else if (this.#turn.length > 0) this.#setTurn(0);
   }
 
   kill(): void {
@@ -116,9 +155,56 @@ export class ProcessClock implements Clock {
       this.#overdue.push(timer);
       return;
     }
-    this.#timers.delete(timer);
+    if (this.isBusy) this.#due.add(timer);
+    else this.#run(timer);
+  }
+
+  #run(timer: Timer): void {
+    if (!this.#timers.delete(timer)) return;
     this.#floorMs = Math.max(this.#floorMs, timer.dueMs);
     this.enter(timer.run);
+  }
+
+  /**
+   * The turns of Node's event loop: due timers, one read of the sockets, then end-of-turn callbacks. Each phase takes only what was
+   * waiting when it began. Yields the time until the next step, and does so after each callback, so that microtasks run.
+   */
+  *#busyTurns(): Generator<number> {
+    while (this.#job !== undefined || this.#due.size + this.#unread.length > 0) {
+      const timers = [...this.#due].map((timer) => () => this.#run(timer));
+      this.#due.clear();
+      yield* this.#each(timers.splice(0, Math.ceil(timers.length / 2)));
+      yield* this.#work("amongTimers");
+      yield* this.#each(timers);
+      yield* this.#each(this.#unread.splice(0));
+      const callbacks = this.#turn.splice(0);
+      yield* this.#work("beforeEndOfTurn");
+      yield* this.#each(callbacks);
+      yield* this.#work("afterEndOfTurn");
+    }
+    this.#busyLoop = undefined;
+    if (this.#turn.length > 0) this.#setTurn(0);
+  }
+
+  *#each(callbacks: readonly (() => void)[]): Generator<number> {
+    for (const run of callbacks) {
+      this.enter(run);
+      yield 0;
+    }
+  }
+
+  *#work(position: Job["position"]): Generator<number> {
+    if (this.#job?.position === position) yield this.#job.jobMs;
+  }
+
+  #setStep(inMs: number): void {
+    if (this.#isStepSet) return;
+    this.#isStepSet = true;
+    this.#global.after(inMs, () => {
+      const step = this.#isDead || this.isPaused ? undefined : this.#busyLoop?.next();
+      this.#isStepSet = false;
+      if (step?.done === false) this.#setStep(step.value);
+    });
   }
 
   #setTurn(inMs: number): void {
@@ -131,7 +217,7 @@ export class ProcessClock implements Clock {
   /** Runs one end-of-turn callback at a time, so that microtasks run in between, as they do between immediates. */
   readonly #runTurn = (): void => {
     this.#isTurnSet = false;
-    if (this.#overdue !== undefined) return;
+    if (this.#overdue !== undefined || this.isBusy) return;
     const run = this.#turn.shift();
     if (run === undefined) return;
     this.enter(run);

@@ -8,6 +8,7 @@ import type { Resolver } from "../resolve/types.ts";
 import { MAX_FRAME_BYTES } from "../wire/frame.ts";
 import { flushMicrotasks, repeatInImmediates } from "./flush-microtasks.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
+import { CuttableLeases } from "./memory-leases.ts";
 import { ProcessClock } from "./process-clock.ts";
 import type { TimeSkipper } from "./time-skipper.ts";
 import { VirtualClock } from "./virtual-clock.ts";
@@ -111,7 +112,9 @@ export class SimulatedCluster {
     if (this.#options.frameBytes === undefined && settings.limits.messageBytes > this.network.maxPayload / 2)
       this.network.maxPayload = MAX_FRAME_BYTES;
     this.#options.skipper?.extend(clock, settings);
-    const bus = this.network.bus(name, { serverId: this.#options.serverOf?.(name) });
+    if (options.leases instanceof CuttableLeases) options.leases.processes.set(name, clock);
+    const serverId = this.#options.serverOf?.(name);
+    const bus = this.network.bus(name, { serverId, read: (deliver) => clock.read(deliver) });
     const connect: typeof bus.connect = (given) =>
       bus.connect({ ...given, onMessage: (...frame) => clock.enter(() => given.onMessage(...frame)) });
     const started = launch(settings, { clock, random, host: "simulated", bus: { ...bus, connect } });

@@ -30,7 +30,7 @@ const AWAIT_IO_MS = 3_600_000;
 
 interface SkippedNode {
   readonly node: ClusterNode | undefined;
-  readonly clock: Clock & { readonly isPaused: boolean };
+  readonly clock: Clock & { readonly isPaused: boolean; readonly isBusy: boolean };
 }
 
 /**
@@ -92,7 +92,7 @@ export class TimeSkipper implements SearchHints {
     // A large or slow network always has heartbeats in transit. Skips from one arrival to the next empty it.
     if (timerMs < minMs || clock.nextArrivalMs < SHORT_RUN_MS) return;
     const present = [...nodes];
-    if (present.some((each) => this.#addWallClock(each.clock))) return;
+    if (present.some((each) => each.clock.isBusy || this.#addWallClock(each.clock))) return;
     const running = present.filter((each) => !each.clock.isPaused).map(({ node }) => node);
     if (!running.every((node) => node !== undefined)) return;
     const hasCalls = running.some((node) => partsOf(node).core.calls.size > 0);

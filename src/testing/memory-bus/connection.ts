@@ -40,6 +40,8 @@ export class MemoryConnection implements BusConnection {
   epoch = 1;
   /** Undefined if the bandwidth is unlimited. */
   readonly socket: Socket | undefined;
+  /** Passes input to the node. A busy node takes it later. */
+  read = (deliver: () => void): void => deliver();
   readonly #transport: Transport;
   readonly #options: BusConnectOptions;
   readonly #subscriptions = new Map<string, MemorySubscription>();
@@ -119,7 +121,7 @@ export class MemoryConnection implements BusConnection {
       if (!this.#isUp) return;
       this.#transport.flush(this, () => {
         this.#flushes.delete(reject);
-        resolve();
+        this.read(resolve);
       });
     });
   }
@@ -208,7 +210,7 @@ export class MemoryConnection implements BusConnection {
   #dispatch(call: () => void): void {
     if (this.#hasEnded) return;
     if (this.#buffered !== undefined) this.#buffered.push(call);
-    else call();
+    else this.read(call);
   }
 
   #rejectFlushes(): void {

@@ -133,6 +133,11 @@ export class Sandbox implements SharedState {
     if (owner !== undefined) this.ports.assign(server, owner);
   }
 
+  /** The event loop of a running node. */
+  clockOf(name: string): NodeInstance["clock"] | undefined {
+    return this.#world.at(name)?.clock;
+  }
+
   nextTimerId(): number {
     return this.#timerId++;
   }

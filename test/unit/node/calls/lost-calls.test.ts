@@ -1,6 +1,8 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { type ClusterNode, defineObject, defineService, TimeoutError } from "../../../../src/index.ts";
 import { simulate } from "../../../../src/testing.ts";
+import { userMessages } from "../../../../src/wire/message-wire.ts";
+import { Outbox } from "../../../../src/wire/outbox.ts";
 
 type Simulation = Parameters<Parameters<typeof simulate>[0]["workload"]>[0];
 
@@ -200,3 +202,73 @@ test.each(["the call", "another call", "states.delete"])(
       expect(runs).toBe(2);
     }),
 );
+
+describe("without a reconnect", () => {
+  async function lose(sim: Simulation, from: ClusterNode, to: ClusterNode, lossMs: number): Promise<void> {
+    sim.deafen(from, to);
+    await sim.sleep(lossMs);
+    sim.heal();
+  }
+
+  test.each(["request", "reply"])("only the call whose %s was lost fails", (lost) =>
+    withPair(async (sim, caller, callee) => {
+      const { pid } = callee.spawn((ms) => sim.sleep(ms as number).then(() => ms));
+      const [from, to] = lost === "request" ? [caller, callee] : [callee, caller];
+      const loss = lose(sim, from, to, 200);
+      const dropped = caller.call(pid, 1, { timeoutMs: 60_000 }).catch((error: unknown) => error);
+      await loss;
+      const runningAndQueued = [20_000, 1].map((ms) => caller.call(pid, ms, ENDLESS));
+      expect(await Promise.race([dropped, sim.sleep(15_000)])).toMatchObject({
+        code: "TIMEOUT",
+        outcome: "unknown",
+      });
+      expect(await Promise.all(runningAndQueued)).toEqual([20_000, 1]);
+    }),
+  );
+
+  // Together, the second losses cover the time of the first check.
+  test.each([2_500, 4_000, 5_500])("a second loss after %i ms only delays the failure", async (afterMs) => {
+    for (const lost of ["question", "answer"])
+      await withPair(async (sim, caller, callee) => {
+        const { pid } = callee.spawn(() => 1);
+        const loss = lose(sim, caller, callee, 200);
+        const call = caller.call(pid, 0, ENDLESS).catch((error: unknown) => error);
+        await loss;
+        await sim.sleep(afterMs);
+        await (lost === "question" ? lose(sim, caller, callee, 1_500) : lose(sim, callee, caller, 1_500));
+        expect(await Promise.race([call, sim.sleep(8_000)])).toBeInstanceOf(TimeoutError);
+      });
+  });
+
+  test("a service frees the places of lost calls", () =>
+    withPair(async (sim, caller, callee) => {
+      const Pool = defineService("pool", { calls: { write: () => "done" } });
+      callee.serve(Pool, { concurrency: 1 });
+      await sim.settle();
+      const pool = caller.service(Pool, ENDLESS);
+      void lose(sim, caller, callee, 200);
+      const results = Promise.allSettled([pool.write(), pool.write()]);
+      expect(await Promise.race([results, sim.sleep(15_000)])).toMatchObject([
+        { reason: { code: "TIMEOUT", outcome: "unknown" } },
+        { value: "done" },
+      ]);
+    }));
+
+  test("a node does not ask about the long poll of a watch", () =>
+    withPair(async (sim, caller, callee) => {
+      const Flag = defineObject("flag", {
+        state: () => ({ on: true }),
+        calls: {},
+        reads: { on: (state) => state.on },
+      });
+      callee.host(Flag, { store: sim.objects });
+      await using watch = caller.watch(Flag, "a", "on");
+      await watch[Symbol.asyncIterator]().next();
+      const notices = vi.spyOn(Outbox.prototype, "sendCallNotice");
+      await sim.sleep(12_000);
+      const kinds = notices.mock.calls.map(([, message]) => userMessages.decodeAll(message)[0]?.kind);
+      notices.mockRestore();
+      expect(kinds).toContain("reply");
+      expect(kinds).not.toContain("awaited");
+    }));
+});

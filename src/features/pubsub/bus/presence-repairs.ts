@@ -17,9 +17,9 @@ export class PresenceRepairs {
   /** The announcements of the last ticks, newest first. */
   readonly #recent: Sent[] = [new Map()];
   readonly #due: Sent = new Map();
-  readonly #dueCursor = this.#due.entries();
+  #dueCursor = this.#due.entries();
   /** Never exhausted. */
-  readonly #sweepCursor: Iterator<[string, unknown]>;
+  #sweepCursor: Iterator<[string, unknown]>;
   /** How many topics the sweep has to visit, and how many of them because messages were probably lost. */
   #owed = 0;
   #owedUrgently = 0;
@@ -42,6 +42,9 @@ export class PresenceRepairs {
 
   /** @param parts the number of other nodes' parts in all topics */
   tick(parts: number): void {
+    // An idle iterator keeps the earlier storage of its Map alive. No place is lost, because visited entries leave the front.
+    this.#dueCursor = this.#due.entries();
+    this.#sweepCursor = this.#topics.entries();
     this.#recent.unshift(new Map());
     for (const age of REPEAT_TICKS)
       for (const [group, hasAsked] of this.#recent[age] ?? []) merge(this.#due, group, hasAsked);

@@ -1,4 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { setImmediate } from "node:timers/promises";
+import { describe, expect, test, vi } from "vitest";
+import { PresenceReplica } from "../../../../src/features/pubsub/bus/presence-replica.ts";
 import {
   type ClusterNode,
   createPresence,
@@ -10,6 +12,7 @@ import {
   TimeoutError,
 } from "../../../../src/index.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
+import { collectGarbage } from "../../../support/memory/heap.ts";
 
 const presenceOf = (node: ClusterNode): Presence => createPresence(createPubSub(node, { routing: "bus" }));
 const keysOf = (presence: Presence, topic = "room"): string[] => Object.keys(presence.list(topic)).sort();
@@ -253,4 +256,21 @@ describe("size", () => {
     expect(a.stats().tableBytes).toBe(before);
     shells.network.reconnect("a");
   });
+});
+
+test("presences that all end at once are freed", async () => {
+  const { shells, a, onA } = await setUp("freed");
+  const announced = vi.spyOn(PresenceReplica.prototype, "announce");
+  const process = a.spawn();
+  for (let user = 0; user < 100; user += 1) onA.track(process, `user:${user}`, "phone");
+  await shells.run(2_000);
+  const topics = announced.mock.calls.map(([topic]) => new WeakRef(topic));
+  announced.mockClear();
+  announced.mockRestore();
+  process.exit();
+  await shells.run(2_000);
+  await setImmediate();
+  collectGarbage();
+  expect(topics).not.toEqual([]);
+  expect(topics.filter((topic) => topic.deref()).length).toBe(0);
 });

@@ -254,6 +254,27 @@ describe("without a reconnect", () => {
       ]);
     }));
 
+  test.each([200, 5_000])("a cancellation reaches the handler after a loss of %i ms", (lossMs) =>
+    withPair(async (sim, caller, callee) => {
+      const Pool = defineService("pool", {
+        calls: {
+          wait: ({ signal }) =>
+            new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve())),
+          write: () => "done",
+        },
+      });
+      callee.serve(Pool, { concurrency: 1 });
+      await sim.settle();
+      const controller = new AbortController();
+      const waiting = caller.service(Pool, { ...ENDLESS, signal: controller.signal }).wait();
+      await sim.sleep(100);
+      const loss = lose(sim, caller, callee, lossMs);
+      controller.abort();
+      await Promise.allSettled([waiting, loss]);
+      expect(await caller.service(Pool, { timeoutMs: 15_000 }).write()).toBe("done");
+    }),
+  );
+
   test("a node does not ask about the long poll of a watch", () =>
     withPair(async (sim, caller, callee) => {
       const Flag = defineObject("flag", {

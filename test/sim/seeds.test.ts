@@ -35,6 +35,12 @@ const TIER_CONFIGS: readonly TierConfig[] = [
   { name: "families", subject: "families of singletons", folder: "./regressions/families/", seeds: [0, 11] },
   { name: "recovery", subject: "recovery from a backlog", folder: "./regressions/recovery/", seeds: 2 },
   { name: "reconnects", subject: "short disconnects", folder: "./regressions/reconnects/", seeds: 12 },
+  {
+    name: "liveness",
+    subject: "busy nodes and silent loss",
+    folder: "./regressions/liveness/",
+    seeds: [2, 9],
+  },
 ];
 
 /** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */

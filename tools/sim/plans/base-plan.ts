@@ -25,6 +25,7 @@ export const SENDS_WORKLOAD = "sends";
 export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
 export const RECONNECTS_WORKLOAD = "reconnects";
+export const LIVENESS_WORKLOAD = "liveness";
 /** Its plans have the format, and the `workload` field, of lease plans. */
 const LOSSES_WORKLOAD = "losses";
 export const SIMULATION_WORKLOADS = [
@@ -39,6 +40,7 @@ export const SIMULATION_WORKLOADS = [
   FAMILIES_WORKLOAD,
   RECOVERY_WORKLOAD,
   RECONNECTS_WORKLOAD,
+  LIVENESS_WORKLOAD,
 ] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
 export type Workload = (typeof SIMULATION_WORKLOADS)[number];

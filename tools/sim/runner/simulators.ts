@@ -39,6 +39,14 @@ import { generateMajorityLossPlan } from "../leases/majority-losses.ts";
 import { type LeaseTestPlan, parseLeaseTestPlan } from "../leases/plan.ts";
 import { runLeaseTestPlan } from "../leases/run.ts";
 import { LEASE_SHRINK_STEPS } from "../leases/shrink-steps.ts";
+import { REQUIRED_LIVENESS_COVERAGE_POINTS } from "../liveness/invariants.ts";
+import {
+  generateLivenessTestPlan,
+  LIVENESS_SHRINK_STEPS,
+  type LivenessTestPlan,
+  parseLivenessTestPlan,
+} from "../liveness/plan.ts";
+import { runLivenessTestPlan } from "../liveness/run.ts";
 import { REQUIRED_MOVE_COVERAGE_POINTS } from "../moves/invariants.ts";
 import {
   generateMoveTestPlan,
@@ -97,7 +105,8 @@ export type SimulatorName =
   | "sends"
   | "families"
   | "recovery"
-  | "reconnects";
+  | "reconnects"
+  | "liveness";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -128,6 +137,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly recovery: Simulator<RecoveryTestPlan>;
   /** Commands, calls and messages that meet a short disconnect, on whole nodes. */
   readonly reconnects: Simulator<ReconnectTestPlan>;
+  /** Whole nodes with lease servers, some of which are busy or silently lose frames. */
+  readonly liveness: Simulator<LivenessTestPlan>;
 }
 
 const CLUSTER_SIMULATOR_DEFAULTS = {
@@ -283,6 +294,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_RECONNECT_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
   },
+  liveness: {
+    name: "liveness",
+    cliArguments: ["--workload", "liveness"],
+    runPlan: runLivenessTestPlan,
+    generatePlan: generateLivenessTestPlan,
+    parsePlan: parseLivenessTestPlan,
+    shrinkSteps: LIVENESS_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_LIVENESS_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -292,6 +314,7 @@ export function callWithNamedSimulator<T>(
 ): T {
   if (name === "recovery") return use(SIMULATORS.recovery);
   if (name === "reconnects") return use(SIMULATORS.reconnects);
+  if (name === "liveness") return use(SIMULATORS.liveness);
   if (name === "moves") return use(SIMULATORS.moves);
   if (name === "sends") return use(SIMULATORS.sends);
   if (name === "families") return use(SIMULATORS.families);

@@ -1,0 +1,163 @@
+import { z } from "zod";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
+import { LIVENESS_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
+import { compareByTime } from "../plans/generate.ts";
+import { RandomPicker } from "../plans/random-picker.ts";
+import type { ShrinkSteps } from "../runner/shrink.ts";
+
+/** The node that may be killed, frozen or drained. Operations run between the nodes before it. */
+export const PEER = 3;
+export const NODE_COUNT = PEER + 1;
+/** By this time, the nodes know each other, and create their names, singletons and the targets of operations. */
+export const SETUP_AT_MS = 1_500;
+const FIRST_FAULT_AT_MS = 6_000;
+const MAX_JOB_MS = 2_500;
+
+const COMMANDS = ["register", "reregister", "transfer", "update", "unregister", "join", "leave"] as const;
+const STRICT = ["strictRegister", "lookup", "lock", "contendedLock"] as const;
+const MESSAGES = ["send", "publish", "broadcast"] as const;
+export const CALLS = [
+  ...["call", "strictCall", "singletonCall", "serviceCall", "read", "stream"],
+  ...["objectCall", "strictObjectCall"],
+] as const;
+const KINDS = [...COMMANDS, ...STRICT, ...MESSAGES, ...CALLS, "monitor", "settled", "objectWatch"] as const;
+
+const milliseconds = z.number().min(0);
+const afterSetup = z.number().min(FIRST_FAULT_AT_MS - 1_000);
+const survivor = z.int().min(0).lt(PEER);
+
+/** `node` starts `count` operations on node `to`, one every `everyMs`. */
+const trafficSchema = z.object({
+  kind: z.enum(KINDS),
+  atMs: afterSetup,
+  node: survivor,
+  to: survivor,
+  count: z.int().min(1),
+  everyMs: milliseconds,
+  /** A long timeout is longer than any bound, so that it never ends an operation in time. */
+  timeout: z.enum(["default", "long", "none"]),
+});
+export type Traffic = z.infer<typeof trafficSchema>;
+
+/** The node runs one synchronous job in each turn of its event loop. */
+const busySchema = z.object({
+  kind: z.literal("busy"),
+  atMs: afterSetup,
+  forMs: milliseconds,
+  node: z.int().min(0).max(PEER),
+  jobMs: z.number().min(1),
+  position: z.enum(JOB_POSITIONS),
+});
+export type Busy = z.infer<typeof busySchema>;
+
+/** The frames from `node` to `to` vanish, and no connection drops. */
+const lossSchema = z.object({
+  kind: z.literal("loss"),
+  atMs: afterSetup,
+  forMs: milliseconds,
+  node: survivor,
+  to: survivor,
+  isMutual: z.boolean(),
+});
+export type Loss = z.infer<typeof lossSchema>;
+
+/** `PEER` goes, and never returns. */
+const departureSchema = z.object({ kind: z.enum(["kill", "freeze", "drain"]), atMs: afterSetup });
+export type Departure = z.infer<typeof departureSchema>;
+
+const planSchema = z.object({
+  format: z.literal(1),
+  workload: z.literal(LIVENESS_WORKLOAD),
+  seed: z.string(),
+  delayMs: z.tuple([milliseconds, milliseconds]),
+  restAtMs: milliseconds,
+  operations: z.array(trafficSchema),
+  faults: z.array(z.union([busySchema, lossSchema, departureSchema])),
+});
+export type LivenessTestPlan = z.infer<typeof planSchema>;
+
+/** @throws SyntaxError if the text is not JSON; Error if it is not a valid liveness plan */
+export function parseLivenessTestPlan(text: string): LivenessTestPlan {
+  return parsePlanForWorkload(text, planSchema, LIVENESS_WORKLOAD);
+}
+
+export function generateLivenessTestPlan(seed: string): LivenessTestPlan {
+  const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
+  const maxDelayMs = picker.pickOneOf([2, 10, 40]);
+  const how = picker.pickOneOf([undefined, undefined, undefined, "kill", "freeze", "drain"] as const);
+  const faults = picker.trueWithProbability(0.6) ? generateBusyNodes(picker, how) : [generateLoss(picker)];
+  const operations = Array.from({ length: picker.integerBetween(6, 14) }, () =>
+    generateTraffic(picker, picker.pickOneOf<Busy | Loss>(faults), maxDelayMs),
+  );
+  const departures = how === undefined ? [] : [{ kind: how, atMs: picker.pickOneOf(operations).atMs }];
+  return {
+    format: 1,
+    workload: LIVENESS_WORKLOAD,
+    seed,
+    delayMs: [0.2, maxDelayMs],
+    restAtMs: Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)),
+    operations: operations.sort(compareByTime),
+    faults: [...faults, ...departures].sort(compareByTime),
+  };
+}
+
+/** The nodes stay busy until the bound of the last operation has passed. */
+function generateBusyNodes(picker: RandomPicker, departure: Departure["kind"] | undefined): Busy[] {
+  const first = picker.integerBetween(0, PEER - 1);
+  const nodes = picker.trueWithProbability(0.3) ? [first, otherNode(picker, first)] : [first];
+  if (departure === "drain" && picker.trueWithProbability(0.5)) nodes[nodes.length - 1] = PEER;
+  const jobs = nodes.map((node) => ({
+    node,
+    jobMs: picker.trueWithProbability(0.3)
+      ? picker.integerOnLogScale(50, MAX_JOB_MS)
+      : picker.pickOneOf([picker.integerBetween(300, MAX_JOB_MS), picker.integerBetween(1_500, MAX_JOB_MS)]),
+  }));
+  const forMs = 40_000 + 24 * Math.max(...jobs.map(({ jobMs }) => jobMs));
+  return jobs.map((job) => ({
+    kind: "busy",
+    atMs: FIRST_FAULT_AT_MS + picker.integerBetween(0, 3_000),
+    forMs,
+    ...job,
+    position: picker.pickOneOf(JOB_POSITIONS),
+  }));
+}
+
+function generateLoss(picker: RandomPicker): Loss {
+  const node = picker.integerBetween(0, PEER - 1);
+  return {
+    kind: "loss",
+    atMs: FIRST_FAULT_AT_MS + picker.integerBetween(0, 3_000),
+    forMs: picker.integerBetween(200, 2_000),
+    node,
+    to: otherNode(picker, node),
+    isMutual: picker.trueWithProbability(0.5),
+  };
+}
+
+/** Operations go from or to a busy node, or across the loss, often just as it begins. */
+function generateTraffic(picker: RandomPicker, fault: Busy | Loss, maxDelayMs: number): Traffic {
+  const isLoss = fault.kind === "loss";
+  const near = fault.node === PEER ? picker.integerBetween(0, PEER - 1) : fault.node;
+  const far = isLoss ? fault.to : otherNode(picker, near);
+  const spanMs = isLoss ? picker.pickOneOf([0, fault.forMs]) : 15_000;
+  return {
+    kind: picker.pickOneOf(picker.pickOneOf([KINDS, KINDS, isLoss ? CALLS : STRICT])),
+    atMs: fault.atMs + picker.integerBetween(-3 * maxDelayMs, spanMs),
+    ...(picker.trueWithProbability(0.6) ? { node: near, to: far } : { node: far, to: near }),
+    count: picker.pickOneOf([1, 2, 4]),
+    everyMs: picker.pickOneOf([maxDelayMs, 400, 1_500]),
+    timeout: picker.pickOneOf(["default", "long", "none"] as const),
+  };
+}
+
+function otherNode(picker: RandomPicker, node: number): number {
+  return (node + picker.integerBetween(1, PEER - 1)) % PEER;
+}
+
+export const LIVENESS_SHRINK_STEPS: ShrinkSteps<LivenessTestPlan> = {
+  wholePlanSimplifications: [],
+  plansWithLowerNodeIndexes: () => [],
+  shrinkFault: () => [],
+  shrinkOperation: (each) => (each.count > 1 ? [{ ...each, count: each.count >> 1 }] : []),
+};

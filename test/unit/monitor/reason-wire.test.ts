@@ -128,6 +128,7 @@ test("every membership and monitor message survives encoding and decoding", () =
       server: 7,
       stopping: true,
       draining: true,
+      jobMs: 700,
     },
     { kind: "scopesChanged", revision: 1, scopes: [] },
     { kind: "duplicate", echo: 1 },

@@ -16,6 +16,7 @@ export class SilenceTimer {
   readonly #onSilence: () => void;
   #inFlight = 0;
   #sinceMs = 0;
+  #isStopped = false;
   #roundTripMs = 0;
   #cancel: Cancel | undefined;
 
@@ -47,6 +48,7 @@ export class SilenceTimer {
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#cancel?.();
   }
 
@@ -69,6 +71,8 @@ export class SilenceTimer {
     const isSilent = nowMs >= this.#dueMs;
     if (isSilent) this.#sinceMs = nowMs;
     this.#schedule(nowMs);
-    if (isSilent) this.#onSilence();
+    // Timers run before sockets are read, so after a stall of this node the reply may be waiting.
+    if (isSilent)
+      this.#clock.endOfTurn(() => this.#sinceMs === nowMs && !this.#isStopped && this.#onSilence());
   }
 }

@@ -1,3 +1,4 @@
+import { afterListening } from "../../../kernel/time/active-time.ts";
 import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../../kernel/user-code.ts";
 import type { StoreRequest } from "../store.ts";
@@ -48,7 +49,7 @@ export class StoreDeadline implements StoreRequest {
     this.timeoutMs = timeoutMs;
     this.#clock = clock;
     this.#onExpired = onExpired;
-    this.#cancel = clock.after(timeoutMs, () => this.#expire(timeoutMs));
+    this.#cancel = afterListening(clock, timeoutMs, () => this.#expire(timeoutMs));
   }
 
   get signal(): AbortSignal {
@@ -71,7 +72,7 @@ export class StoreDeadline implements StoreRequest {
     const stalledMs = this.#hasProgressed() ? 0 : (this.#stalledMs?.() ?? this.timeoutMs);
     const moreMs = Math.floor(this.timeoutMs - stalledMs);
     if (this.#waitedMs < MAX_TRANSFER_MS && moreMs > 0) {
-      this.#cancel = this.#clock.after(moreMs, () => this.#expire(moreMs));
+      this.#cancel = afterListening(this.#clock, moreMs, () => this.#expire(moreMs));
       return;
     }
     this.#error = new StoreTimeoutError(this.#waitedMs);

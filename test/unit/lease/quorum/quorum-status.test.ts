@@ -43,9 +43,8 @@ test("a query to a lease's holder completes only once, despite duplicate or late
   let lastId = 0;
   const core = {
     owner: "a",
-    requestMs: 50,
     nextId: () => ++lastId,
-    after: clock.after.bind(clock),
+    afterRequestTimeout: (run: () => void) => clock.after(50, run),
     emit: vi.fn(),
   };
   const held = { get: () => ({ token: 7 }), leftMsOf: (_name: string, claim: number) => claim };

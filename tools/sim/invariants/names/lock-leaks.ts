@@ -38,6 +38,8 @@ export class LockLeakChecker implements InvariantChecker {
 
   #checkNoLocksRemain(): void {
     for (const node of this.#cluster.runningNodes) {
+      // A node that is still loading must keep a grant until it has read the registration, however long its snapshot takes.
+      if (!node.isReady) continue;
       const { metricCounters } = node;
       const left = (metricCounters["tables.dockets"] ?? 0) + (metricCounters["tables.claims"] ?? 0);
       if (left > 0) this.#failureMessage ??= `${left} on ${node.id}`;

@@ -6,6 +6,7 @@ import { DETECTION } from "./detection.ts";
 import { FAMILIES } from "./families.ts";
 import { GROUPS } from "./groups.ts";
 import { LEASES } from "./leases.ts";
+import { LIVENESS } from "./liveness.ts";
 import { MONITORS } from "./monitors.ts";
 import { MOVES } from "./moves.ts";
 import type { Mutant } from "./mutant.ts";
@@ -63,4 +64,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...FAMILIES,
   ...RECOVERY,
   ...RECONNECTS,
+  ...LIVENESS,
 ];

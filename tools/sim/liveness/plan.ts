@@ -21,7 +21,8 @@ export const CALLS = [
   ...["call", "strictCall", "singletonCall", "serviceCall", "read", "stream"],
   ...["objectCall", "strictObjectCall"],
 ] as const;
-const KINDS = [...COMMANDS, ...STRICT, ...MESSAGES, ...CALLS, "monitor", "settled", "objectWatch"] as const;
+const OTHERS = ["monitor", "settled", "cancel", "objectWatch"] as const;
+const KINDS = [...COMMANDS, ...STRICT, ...MESSAGES, ...CALLS, ...OTHERS] as const;
 
 const milliseconds = z.number().min(0);
 const afterSetup = z.number().min(FIRST_FAULT_AT_MS - 1_000);

@@ -2,7 +2,7 @@ import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { defineObject } from "../../../src/features/objects/define.ts";
 import { createPubSub } from "../../../src/features/pubsub/create.ts";
 import { defineService } from "../../../src/features/services/define.ts";
-import { pause } from "../../../src/kernel/time/clock.ts";
+import { pause, untilAborted } from "../../../src/kernel/time/clock.ts";
 import { INVARIANT_RUNS_ONCE } from "./invariants.ts";
 import type { Traffic } from "./plan.ts";
 import type { LivenessSimulation } from "./simulation.ts";
@@ -179,6 +179,8 @@ export class Target {
             return this.#caller.monitor(theirs.pid).down;
           },
         };
+      case "cancel":
+        return this.#prepareCancellation(name);
       case "strictRegister":
         return { start: async () => (await strictNames.register(name, own, wait)).release() };
       case "lookup":
@@ -196,6 +198,21 @@ export class Target {
       default:
         throw new Error(`${kind} is not a command`);
     }
+  }
+
+  /** Starts a call whose handler waits for its signal. The operation is to cancel it. */
+  #prepareCancellation(name: string): Action {
+    let isCancelled = false;
+    const hang = async ({ signal }: { readonly signal: AbortSignal }): Promise<void> => {
+      await untilAborted(signal);
+      isCancelled = true;
+    };
+    const type = defineService(name, { calls: { hang } });
+    const controller = new AbortController();
+    this.#callee.serve(type);
+    const call = this.#caller.service(type, { ...TIMEOUTS.none, signal: controller.signal }).hang();
+    call.catch(() => {});
+    return { start: () => controller.abort(), shows: () => isCancelled };
   }
 
   /** The callee takes the lock again and again, until the caller has had it. */

@@ -1,0 +1,108 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, defineObject } from "../../../src/index.ts";
+import { type Simulation, simulate } from "../../../src/testing.ts";
+import { betweenJobs, keepBusy } from "../../support/clocks/busy-node.ts";
+
+type Nodes = readonly [busy: ClusterNode, idle: ClusterNode, third: ClusterNode];
+type Position = Parameters<typeof keepBusy>[2];
+
+const JOBS: [jobMs: number, position: Position][] = [
+  [700, "beforeEndOfTurn"],
+  [1_240, "amongTimers"],
+  [2_500, "beforeEndOfTurn"],
+  [2_500, "afterEndOfTurn"],
+];
+
+/** Runs the workload once the first node has begun its jobs. The first of them may be too long for a heartbeat. */
+async function whileBusy(
+  [jobMs, position]: (typeof JOBS)[number],
+  workload: (nodes: Nodes, sim: Simulation) => Promise<void>,
+  options = {},
+) {
+  await simulate({
+    seeds: 1,
+    options,
+    async workload(sim) {
+      const nodes = sim.nodes as unknown as Nodes;
+      await nodes[1].strictNames.withLock("first", () => {}, { timeoutMs: 60_000 });
+      const stop = keepBusy(nodes[0], jobMs, position);
+      await sim.sleep(2 * jobMs);
+      await workload(nodes, sim);
+      stop();
+    },
+  });
+}
+
+const suspicionsOf = (nodes: Nodes) => nodes.map((node) => node.stats().cluster["membership.suspicions"]);
+
+test.each(JOBS)("M2: nodes with jobs of %i ms (%s) suspect nobody, and keep their strict names", (...job) =>
+  whileBusy(job, async (nodes, sim) => {
+    const [busy, , third] = nodes;
+    const stop = keepBusy(third, 2_500);
+    await sim.sleep(5_000);
+    const before = suspicionsOf(nodes);
+    const lease = await betweenJobs(busy, () =>
+      busy.strictNames.register("x", busy.spawn(), { timeoutMs: 30_000 }),
+    );
+    await sim.sleep(40_000);
+    expect([suspicionsOf(nodes), lease.isHeld()]).toEqual([before, true]);
+    stop();
+  }),
+);
+
+test.each(JOBS)("M2: a node with jobs of %i ms (%s) notices a killed and a frozen peer", (jobMs, position) =>
+  whileBusy([jobMs, position], async ([busy, killed, frozen], sim) => {
+    const isGone = ({ id }: ClusterNode) => !busy.nodes().some((node) => node.id === id);
+    sim.kill(killed);
+    await sim.eventually(() => isGone(killed), { withinMs: 3_000 + 8 * jobMs });
+    sim.pause(frozen);
+    await sim.eventually(() => isGone(frozen), { withinMs: 10_000 + 8 * jobMs });
+    sim.resume(frozen);
+  }),
+);
+
+test.each(JOBS)("a node with jobs of %i ms (%s) gets a free lock within eight jobs", (jobMs, position) =>
+  whileBusy([jobMs, position], async ([busy]) => {
+    const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 8 * jobMs });
+    for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
+  }),
+);
+
+test.each(JOBS)(
+  "C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones",
+  (jobMs, position) =>
+    whileBusy([jobMs, position], async ([busy, ...others], sim) => {
+      let isOver = false;
+      const rivals = [...others, ...others].map(async (idle) => {
+        while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(600), { timeoutMs: 60_000 });
+      });
+      const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 4_000 + 8 * jobMs });
+      for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
+      isOver = true;
+      await Promise.all(rivals);
+    }),
+);
+
+test("a node's own jobs do not make its store's requests time out", () =>
+  whileBusy([2_500, "beforeEndOfTurn"], async ([busy], sim) => {
+    const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
+    const save = sim.objects.save.bind(sim.objects);
+    // Like a store on disk, it needs several turns of the event loop.
+    sim.objects.save = async (...request) => {
+      for (let turn = 0; turn < 3; turn += 1) await sim.sleep(1).then(() => betweenJobs(busy, () => {}));
+      return save(...request);
+    };
+    await betweenJobs(busy, () => busy.host(Counter, { store: sim.objects }));
+    expect(await betweenJobs(busy, () => busy.object(Counter, "x", { timeoutMs: 120_000 }).add())).toBe(1);
+    expect(busy.stats().objects.failedSaves).toBe(0);
+  }));
+
+test("a new node meets one with jobs of 6 s if deadAfterMs is raised", () =>
+  whileBusy(
+    [6_000, "beforeEndOfTurn"],
+    async ([busy], sim) => {
+      const late = await sim.start("late");
+      await sim.eventually(() => late.nodes().some(({ id }) => id === busy.id));
+    },
+    { failureDetection: { deadAfterMs: 60_000 } },
+  ));

@@ -137,7 +137,6 @@ export function readPermission(errorText: string): Permission | undefined {
 const UNAUTHORIZED_CODES: ReadonlySet<unknown> = new Set([
   "AUTHORIZATION_VIOLATION",
   "AUTHENTICATION_EXPIRED",
-  "AUTHENTICATION_TIMEOUT",
   "ACCOUNT_EXPIRED",
   "BAD_AUTHENTICATION",
   "BAD_CREDS",
@@ -157,8 +156,15 @@ export class LoginError extends Error {
   override readonly name = "LoginError";
 }
 
+/** True if the server has stopped waiting for the login, and so never checked it. A stall of this process is enough for that. */
+export function isLoginTimeout(error: unknown): boolean {
+  if (error instanceof ServerRefusal) return /^authentication timeout/i.test(error.message);
+  return looseFields<"code">(error).code === "AUTHENTICATION_TIMEOUT";
+}
+
 /** True if the error means that the credentials were rejected. Recognises Rollcall's errors and those of both client packages. */
 export function isUnauthorized(error: unknown): boolean {
+  if (isLoginTimeout(error)) return false;
   if (error instanceof ServerRefusal) return /authori[sz]ation|authentication/i.test(error.message);
   if (error instanceof LoginError) return true;
   const { code, name } = looseFields<"code" | "name">(error);

@@ -1,5 +1,6 @@
 import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
+import { isLoginTimeout } from "./client.ts";
 
 /** How long an attempt may wait for a greeting before the next one starts in parallel. */
 const HEAD_START_MS = 250;
@@ -38,6 +39,8 @@ export interface Attempt {
    * @throws if this attempt must not log in, because another one is doing so
    */
   onGreeted(serverId?: string): void;
+  /** Ends this attempt's head start: it goes on, but the next one starts now. */
+  giveWay(): void;
 }
 
 export interface RaceOptions<T> {
@@ -121,11 +124,14 @@ export function firstSuccessful<T, R>(
         cancel();
         cancel = clock.after(headStartMs, beginNext);
       };
+      const giveWay = (): void => {
+        if (pending.has(own)) beginNext();
+      };
       pending.add(own);
       const isQuick = options.isUrgent === true && isRepeat && pending.size < QUICK_REPEATS.whilePendingBelow;
       const waitMs = isQuick ? QUICK_REPEATS.headStartMs : HEAD_START_MS;
       cancel = clock.after(Math.min(waitMs, timeoutMs / MAX_ATTEMPTS_PER_ADDRESS), beginNext);
-      attempt(address, { signal: own.controller.signal, onGreeted }).then(
+      attempt(address, { signal: own.controller.signal, onGreeted, giveWay }).then(
         (result) => (pending.delete(own) ? finish(() => resolve(result)) : discard(result)),
         (error: unknown) => {
           if (!pending.has(own)) return;
@@ -146,10 +152,11 @@ function blocksLogin({ login }: Pending<unknown>, serverId: string | undefined, 
   return nowMs < login.headStartEndsMs || (serverId !== undefined && serverId === login.serverId);
 }
 
-/** True if the connection was refused or closed, which says nothing about other servers behind the same address. */
+/** True if the connection was refused or closed, which says nothing about the next one to the same address. */
 function isClosed(failure: unknown): boolean {
   return causesOf(failure).every((error) => {
     const { code, syscall } = looseFields<"code" | "syscall">(error);
+    if (isLoginTimeout(error)) return true;
     return error instanceof ConnectionClosed || syscall === "connect" || CLOSED_CODES.has(code);
   });
 }

@@ -4,11 +4,14 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { natsBus } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
+import { RealClock } from "../../support/clocks/real-clock.ts";
 import { eventually } from "../../support/eventually.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
+import { freePort } from "../../support/network/free-port.ts";
 import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 import { makeCertificates } from "../../support/servers/certificates.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
+import { firstResponse } from "../../support/servers/server-process.ts";
 import { SilentServer } from "../../support/servers/silent-server.ts";
 import { LeasePeer } from "../../support/strict/lease-peer.ts";
 
@@ -37,6 +40,49 @@ async function startBalancer(fault: string) {
   };
   return { balancer, deadPort: dead.port, livePort: server.port, options, [Symbol.asyncDispose]: dispose };
 }
+
+test.each([
+  ["accepts the first attempt", 0],
+  ["closes a whole round of attempts", 12],
+])("unreachable advertised addresses do not delay a reconnect if the balancer %s", async (_what, closed) => {
+  await using unreachable = await SilentServer.start();
+  const advertise = `client_advertise: "127.0.0.1:${unreachable.port}"`;
+  const route = `127.0.0.1:${await freePort()}`;
+  await using server = await NatsServer.start({
+    config: `${advertise}\ncluster { name: c, listen: "${route}" }`,
+  });
+  await using _other = await NatsServer.start({
+    config: `${advertise}\ncluster { name: c, listen: "127.0.0.1:-1", routes: ["nats://${route}"] }`,
+  });
+  await eventually(async () => (await firstResponse(server.port))?.includes(`:${unreachable.port}`) === true);
+  await using balancer = await TcpProxy.start(server.port);
+  await using closing = await TcpProxy.start(server.port);
+  closing.cut();
+  const bus = natsBus({ servers: `127.0.0.1:${balancer.port}`, dialTimeoutMs });
+  // Without timers, no head start can run out. A second round needs them for its pause.
+  const clock =
+    closed === 0 ? Object.assign(new RealClock(), { after: () => () => undefined }) : new RealClock();
+  const { connection } = await BusPeer.connect(bus, "a", { clock });
+  await using _closing = { [Symbol.asyncDispose]: () => connection.close() };
+  balancer.divertNext(Array.from({ length: closed }, () => closing.port));
+  balancer.cut();
+  balancer.heal();
+  await eventually(() => connection.epoch === 2 && unreachable.open === 0);
+  expect(unreachable.connections > 0).toBe(closed > 0);
+});
+
+test("the bus connects again if a stall has used up the server's time for the login", async () => {
+  await using server = await NatsServer.start();
+  const greeting = `INFO {"server_id":"late","max_payload":1024}\r\n-ERR 'Authentication Timeout'\r\n`;
+  await using timedOut = await SilentServer.start({ greeting });
+  await using proxy = await TcpProxy.start(server.port);
+  proxy.divertNext([timedOut.port]);
+  const { connection } = await BusPeer.connect(natsBus({ servers: `127.0.0.1:${proxy.port}` }), "a");
+  expect([connection.connected, timedOut.connections]).toEqual([true, 1]);
+  await connection.close();
+  const failure = BusPeer.connect(natsBus({ servers: `127.0.0.1:${timedOut.port}` }), "b");
+  await expect(failure).rejects.toMatchObject({ code: "BUS_CLOSED" });
+});
 
 describe.concurrent.each(["is silent", "closes at once", "hangs in the login", "hangs in the TLS handshake"])(
   "a NATS server behind a load balancer that %s",

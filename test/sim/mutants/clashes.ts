@@ -223,8 +223,8 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/kernel/time/hybrid-logical-clock.ts",
-        find: "if (wallMs > this.#wallMs || (wallMs === this.#wallMs && counter > this.#counter)) {",
-        replace: "if (counter < 0) {",
+        find: "if (isLater || (isStranded && wallMs <= limitMs)) {",
+        replace: "if (isLater && counter < 0) {",
       },
     ],
     detectedBy: ["timestamps respect causality"],

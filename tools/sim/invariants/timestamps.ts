@@ -6,7 +6,12 @@ import type { SimulatedNode } from "../state-machine/node.ts";
 
 const TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH = 9;
 
-/** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
+function isFarAhead(stamp: Stamp, node: SimulatedNode): boolean {
+  const wallMs = Number.parseInt(stamp.slice(0, TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH), 36);
+  return wallMs > node.clock.now().wallMs + MAX_AHEAD_MS;
+}
+
+/** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. They may go back only from far ahead of the wall clock, to a received one that is not. */
 export class HybridLogicalClockChecker implements InvariantChecker {
   readonly #cluster: SimulatedCluster;
   readonly #highestTimestampByNode = new Map<SimulatedNode, Stamp>();
@@ -17,8 +22,10 @@ export class HybridLogicalClockChecker implements InvariantChecker {
 
   afterStateTransition(node: SimulatedNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
-    const wallMs = Number.parseInt(input.stamp.slice(0, TIMESTAMP_WALL_CLOCK_PREFIX_LENGTH), 36);
-    if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordTimestamp(node, input.stamp);
+    if (isFarAhead(input.stamp, node)) return;
+    const latest = this.#highestTimestampByNode.get(node);
+    if (latest !== undefined && isFarAhead(latest, node)) this.#highestTimestampByNode.delete(node);
+    this.#recordTimestamp(node, input.stamp);
   }
 
   afterMessageSent(node: SimulatedNode, stamp: Stamp): void {

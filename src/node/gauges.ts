@@ -13,6 +13,7 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
   gauges.releases({
     processes: processes.size,
     inboundBytes: core.memory.inbound.used,
+    inboundReserveBytes: core.memory.inbound.reserveUsed,
     outboundBytes: core.outbox.queuedBytes,
     pendingBytes: waits.budget.used,
     pendingCalls: calls.size,

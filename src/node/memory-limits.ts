@@ -1,13 +1,14 @@
 import { ByteBudget, MemoryLimit } from "../kernel/memory/byte-budget.ts";
 import { MemoryGauge, type MemorySource } from "../kernel/memory/memory-gauge.ts";
 import type { Clock } from "../kernel/time/clock.ts";
+import { InboundBudget } from "../runtime/processes/inbound-budget.ts";
 import { WatchBudget } from "../runtime/watches/watch-budget.ts";
 import type { Limits, NodeSettings } from "./options.ts";
 
 /** The limits of a node whose defaults apply only when memory is short. */
 export interface NodeMemory {
   readonly mailbox: MemoryLimit;
-  readonly inbound: ByteBudget;
+  readonly inbound: InboundBudget;
   /** For other nodes' name operations that run on this node. */
   readonly served: ByteBudget;
   readonly pending: ByteBudget;
@@ -28,7 +29,7 @@ export function makeNodeMemory(
     new ByteBudget(limit, limits[limit], gaugeOf(limit));
   return {
     mailbox: new MemoryLimit("mailboxBytes", limits.mailboxBytes, gaugeOf("mailboxBytes")),
-    inbound: budget("inboundBytes"),
+    inbound: new InboundBudget("inboundBytes", limits.inboundBytes, gaugeOf("inboundBytes")),
     served: budget("inboundBytes"),
     pending: budget("pendingBytes"),
     tables: budget("tableBytes"),

@@ -37,6 +37,8 @@ export class Delivery {
   declare topic?: string;
   /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
+  /** How much of that memory counts against the reserve of the `InboundBudget`. */
+  declare reserveBytes?: number;
   #content: unknown;
   #isCopied = false;
 

@@ -53,6 +53,19 @@ test("slow processes cannot use up the node's inbound byte limit and starve a fa
   expect(a.stats().inboundBytes).toBe(0);
 });
 
+test("an idle process answers from a bounded reserve when stalled ones have filled inboundBytes", async () => {
+  const { a, b, shells } = await setUp({ inboundBytes: 1_000_000 });
+  const stalled = Array.from({ length: 200 }, () => a.spawn(never));
+  for (const { pid } of stalled) for (let sent = 0; sent < 10; sent += 1) b.send(pid, KB_10);
+  await shells.run(1_000);
+  const { inboundBytes } = a.stats();
+  expect(inboundBytes).toBeGreaterThan(1_000_000);
+  expect(inboundBytes).toBeLessThan(1_080_000);
+  const { pid } = a.spawn(() => "fine");
+  for (let call = 0; call < 100; call += 1) expect(await shells.until(b.call(pid, "?"))).toBe("fine");
+  for (const process of stalled) process.exit();
+});
+
 test.each([
   ["text", KB_10],
   ["bytes", new Uint8Array(10_000)],

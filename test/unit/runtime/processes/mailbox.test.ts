@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { ByteBudget } from "../../../../src/kernel/memory/byte-budget.ts";
 import { Delivery } from "../../../../src/runtime/processes/delivery.ts";
+import { InboundBudget } from "../../../../src/runtime/processes/inbound-budget.ts";
 import { EXPIRED, Mailbox } from "../../../../src/runtime/processes/mailbox.ts";
 
 const callOf = (number: number) =>
@@ -10,7 +10,7 @@ const numbersTo = (length: number) => Array.from({ length }, (_, number) => numb
 test.each([0, 1, 2, 31, 32, 33])(
   "a mailbox keeps the order of bursts behind %i waiting messages",
   (waiting) => {
-    const mailbox = new Mailbox(1_000, new ByteBudget("inboundBytes", 2 ** 30));
+    const mailbox = new Mailbox(1_000, new InboundBudget("inboundBytes", 2 ** 30));
     const expected = numbersTo(waiting);
     let next = waiting;
     for (const number of expected) mailbox.push(callOf(number));
@@ -27,7 +27,7 @@ test.each([0, 1, 2, 31, 32, 33])(
 );
 
 test("expired calls are removed from all of a long mailbox, and their memory is released", () => {
-  const inbound = new ByteBudget("inboundBytes", 2 ** 30);
+  const inbound = new InboundBudget("inboundBytes", 2 ** 30);
   const mailbox = new Mailbox(1_000, inbound);
   for (const number of numbersTo(200)) mailbox.push(callOf(number));
   mailbox.removeCalls(({ message }) => (message as number) % 50 !== 40);

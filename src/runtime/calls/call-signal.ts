@@ -40,6 +40,15 @@ export abstract class SignalledReply {
     if (this.#controller !== undefined) void Promise.resolve().then(() => this.#abort());
   }
 
+  /** Called when the caller asks about its call, and so still waits although its node was down. A signal cannot be reset. */
+  callerReturned(): void {
+    if (this.isCallerDown && this.#controller === undefined) this.#state = "open";
+  }
+
+  protected get isCallerDown(): boolean {
+    return this.#state === "callerDown";
+  }
+
   /** True for the first explanation of a delay, and whenever the handler has begun to wait for something else. */
   protected isNewExplanation(waitsFor = ""): boolean {
     if (waitsFor === this.#explainedWait) return false;

@@ -1,0 +1,76 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, defineObject } from "../../../../src/index.ts";
+import { type Simulation, simulate } from "../../../../src/testing.ts";
+
+/** Starts a call without a timeout, whose handler waits until the test answers. */
+async function startCall(sim: Simulation) {
+  const [caller, callee] = sim.nodes as [ClusterNode, ClusterNode];
+  const call = { caller, outcome: "pending", isAwaited: () => true, answer: (_value: string): void => {} };
+  const { pid } = callee.spawn(
+    (_message, { isAwaited }) => new Promise((answer) => Object.assign(call, { isAwaited, answer })),
+  );
+  void caller
+    .call<string>(pid, "job", { timeoutMs: Number.POSITIVE_INFINITY })
+    .catch((error) => error.code)
+    .then((outcome) => Object.assign(call, { outcome }));
+  await sim.sleep(1_000);
+  return call;
+}
+
+test("isAwaited() is false after the caller has crashed", async () => {
+  await simulate({
+    seeds: 1,
+    async workload(sim) {
+      const call = await startCall(sim);
+      expect(call.isAwaited()).toBe(true);
+      await sim.kill(call.caller);
+      await sim.sleep(15_000);
+      expect(call.isAwaited()).toBe(false);
+    },
+  });
+});
+
+test.each([
+  ["is answered if the handler did not ask meanwhile", { asks: false, outcome: "result" }],
+  ["gets no result from a handler that saw isAwaited() false", { asks: true, outcome: "TIMEOUT" }],
+])("a caller that returns after it was declared down %s", async (_claim, { asks, outcome }) => {
+  await simulate({
+    seeds: 1,
+    async workload(sim) {
+      const call = await startCall(sim);
+      sim.pause(call.caller);
+      await sim.sleep(15_000);
+      if (asks) expect(call.isAwaited()).toBe(false);
+      if (asks) call.answer("half a result");
+      sim.resume(call.caller);
+      await sim.sleep(3_000);
+      expect(call.isAwaited()).toBe(!asks);
+      call.answer("result");
+      await sim.sleep(1_000);
+      expect(call.outcome).toBe(outcome);
+    },
+  });
+});
+
+test("an object runs the queued sends of a node that has crashed", async () => {
+  await simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [sender, host] = sim.nodes as [ClusterNode, ClusterNode];
+      let ran = 0;
+      const work = async (): Promise<void> => {
+        await sim.sleep(1_000);
+        ran += 1;
+      };
+      const Slow = defineObject("slow", { state: () => 0, calls: { work } });
+      host.host(Slow);
+      await sender.object(Slow, "x").work();
+      for (let sent = 0; sent < 4; sent += 1)
+        sender.send({ object: "slow", key: "x" }, { call: "work", args: [] });
+      await sim.sleep(100);
+      await sim.kill(sender);
+      await sim.sleep(10_000);
+      expect(ran).toBe(5);
+    },
+  });
+});

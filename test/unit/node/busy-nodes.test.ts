@@ -68,20 +68,31 @@ test.each(JOBS)("a node with jobs of %i ms (%s) gets a free lock within eight jo
   }),
 );
 
-test.each(JOBS)(
-  "C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones",
-  (jobMs, position) =>
-    whileBusy([jobMs, position], async ([busy, ...others], sim) => {
-      let isOver = false;
-      const rivals = [...others, ...others].map(async (idle) => {
-        while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(600), { timeoutMs: 60_000 });
-      });
-      const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 4_000 + 8 * jobMs });
-      for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
-      isOver = true;
-      await Promise.all(rivals);
-    }),
+test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones", (jobMs, position) =>
+  whileBusy([jobMs, position], async ([busy, ...others], sim) => {
+    let isOver = false;
+    const rivals = [...others, ...others].map(async (idle) => {
+      while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(600), { timeoutMs: 60_000 });
+    });
+    const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 4_000 + 8 * jobMs });
+    for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
+    isOver = true;
+    await Promise.all(rivals);
+  }),
 );
+
+test("a busy node reads several queued events of a watch", () =>
+  whileBusy([2_500, "beforeEndOfTurn"], async ([busy, idle], sim) => {
+    const seen: string[] = [];
+    void betweenJobs(busy, async () => {
+      for await (const { kind } of busy.groups.watch("g")) if (seen.push(kind) === 7) break;
+    });
+    for (let round = 0; round < 3; round += 1) {
+      await sim.sleep(3_000);
+      idle.groups.join("g", [idle.spawn(), idle.spawn()]);
+    }
+    await sim.eventually(() => seen.length === 7);
+  }));
 
 test("a node's own jobs do not make its store's requests time out", () =>
   whileBusy([2_500, "beforeEndOfTurn"], async ([busy], sim) => {

@@ -194,3 +194,16 @@ test("handlers that run in the middle of a socket read count against the time bu
   await Promise.resolve();
   expect(worker.handled).toBe(3);
 });
+
+test("after a long job, the next one waits for the end of its turn, so that all sockets are read first", () => {
+  const clock = new WorkClock();
+  const queue = new RunQueue(clock, () => undefined);
+  const worker = new Worker(clock, 3, () => 1_000);
+  queue.add(worker);
+  queue.endTurn();
+  queue.renew();
+  queue.run();
+  expect(worker.handled).toBe(1);
+  queue.endTurn();
+  expect(worker.handled).toBe(2);
+});

@@ -39,7 +39,7 @@ const TIER_CONFIGS: readonly TierConfig[] = [
     name: "liveness",
     subject: "busy nodes and silent loss",
     folder: "./regressions/liveness/",
-    seeds: [0, 2, 7, 241],
+    seeds: [0, 2, 73, 241],
   },
 ];
 

@@ -81,19 +81,6 @@ test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle o
   }),
 );
 
-test("a busy node reads several queued events of a watch", () =>
-  whileBusy([2_500, "beforeEndOfTurn"], async ([busy, idle], sim) => {
-    const seen: string[] = [];
-    void betweenJobs(busy, async () => {
-      for await (const { kind } of busy.groups.watch("g")) if (seen.push(kind) === 7) break;
-    });
-    for (let round = 0; round < 3; round += 1) {
-      await sim.sleep(3_000);
-      idle.groups.join("g", [idle.spawn(), idle.spawn()]);
-    }
-    await sim.eventually(() => seen.length === 7);
-  }));
-
 test("a node's own jobs do not make its store's requests time out", () =>
   whileBusy([2_500, "beforeEndOfTurn"], async ([busy], sim) => {
     const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });

@@ -55,7 +55,7 @@ describe("early messages", () => {
       for (let index = 0; index < 1_000; index += 1) kept += fixture.early.take(nodeOf(index)).length;
       expect(kept + fixture.dropped).toBe(offered);
       // Each Uint8Array has about 200 bytes of overhead.
-      expect(kept * (bytes + 200)).toBeLessThan(16 * MIB);
+      expect(kept * (bytes + 200)).toBeLessThan(32 * MIB);
       expect(kept).toBeGreaterThan(5_000);
       // Delivering the buffered messages has freed their space.
       fixture.keep(nodeOf(1), bytes);

@@ -11,4 +11,9 @@ export const RELEASE = "c1ca2f8b";
  * Accept one only if no working program can notice it, or if it corrects a wrong result. An entry that no longer occurs, or has
  * no reason, fails the run.
  */
-export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {};
+export const ACCEPTED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  "src/node/messaging/early-messages.ts": {
+    "MAX_EARLY_BYTES was 8 * 1024 * 1024, and is now 2 * MAX_SERVER_BACKLOG_BYTES":
+      "The limit is higher, so messages that were dropped after a long stall now arrive.",
+  },
+};

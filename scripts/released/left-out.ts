@@ -25,6 +25,8 @@ export const LEFT_OUT_TITLES = [
   "the troubleshooting page quotes warnings",
   "every sub-path of the package is imported",
   "observability.md lists exactly the metrics",
+  // It compares src/ with build/, which here also has the exports that only the release had.
+  "compiling the TypeScript sources introduces no unexpected identifiers",
   // These import internal modules from build/ by their paths.
   "minifying renames no class",
   "Redis replies are recognized in a minified bundle",

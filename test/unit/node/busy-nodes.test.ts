@@ -68,6 +68,13 @@ test.each(JOBS)("a node with jobs of %i ms (%s) gets a free lock within eight jo
   }),
 );
 
+test.each(JOBS)("C3: a node with jobs of %i ms (%s) finds that a strict name is free", (jobMs, position) =>
+  whileBusy([jobMs, position], async ([busy]) => {
+    const lookup = () => busy.strictNames.lookup("x", { timeoutMs: 8 * jobMs });
+    expect(await betweenJobs(busy, lookup)).toBeUndefined();
+  }),
+);
+
 test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones", (jobMs, position) =>
   whileBusy([jobMs, position], async ([busy, ...others], sim) => {
     let isOver = false;

@@ -15,8 +15,7 @@ import {
   unanswered,
 } from "./scripted-replies.ts";
 
-const { ttlMs } = DEFAULT_LEASE_SETTINGS;
-const { requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
+const { lifeMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
 
 function lookingUp(timeoutMs?: number): ScriptedQuorum {
   const script = new ScriptedQuorum();
@@ -48,15 +47,15 @@ test("a cancelled lease lookup ignores the servers' replies", () => {
 });
 
 test.each([
-  ["reports a name as free after two empty reads within half a TTL", -1, 1],
-  ["reads the servers again if two empty reads took as long as half a TTL", 0, 0],
+  ["reports a name as free after two empty reads within the life of a vote", -1, 1],
+  ["reads the servers again if two empty reads took as long as the life of a vote", 0, 0],
 ])("a lease lookup %s", (_label, extraMs, found) => {
   const script = new ScriptedQuorum(1, false);
   script.advance(1_600);
   script.keep(0);
-  script.step(lookup());
-  for (const ms of [ttlMs / 4, ttlMs / 4 + extraMs]) {
-    script.advance(ms);
+  script.step(lookup(60_000));
+  for (const ms of [lifeMs / 2, lifeMs / 2 + extraMs]) {
+    script.stall(ms);
     read(script, 0);
   }
   expect([script.effectsOf("found").length, script.open(0, "read").length]).toEqual([found, 1 - found]);

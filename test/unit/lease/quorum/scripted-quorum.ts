@@ -10,6 +10,7 @@ export class ScriptedQuorum {
   readonly machine: QuorumMachine;
   readonly effects: LeaseEffect[] = [];
   nowMs = 1_000;
+  #stalledMs = 0;
   readonly #answered = new Set<number>();
 
   /** @param hasSessions false to leave the first `open` requests unanswered */
@@ -22,7 +23,13 @@ export class ScriptedQuorum {
   }
 
   step(input: LeaseInput): void {
-    this.effects.push(...this.machine.step(input, { monotonicMs: this.nowMs, wallMs: this.nowMs }));
+    const now = { monotonicMs: this.nowMs, wallMs: this.nowMs, stalledMs: this.#stalledMs };
+    this.effects.push(...this.machine.step(input, now));
+  }
+
+  stall(ms: number): void {
+    this.#stalledMs += ms;
+    this.advance(ms);
   }
 
   advance(ms: number): void {

@@ -18,8 +18,8 @@ export class FaultInjector {
   }
 
   injectFault(fault: PlannedFault): void {
-    // Only machine-tier plans have this fault. The shell tier starts duplicate nodes with the `namesake` operation.
-    if (fault.kind === "successor") return;
+    // Only machine-tier plans have these faults. The shell tier starts duplicate nodes with the `namesake` operation.
+    if (fault.kind === "successor" || fault.kind === "busy") return;
     const record = this.#runRecorder;
     record.injectedFaultCounts.set(fault.kind, (record.injectedFaultCounts.get(fault.kind) ?? 0) + 1);
     record.recordTraceEvent(

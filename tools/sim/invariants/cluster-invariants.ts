@@ -24,6 +24,7 @@ import { CrashDetectionChecker } from "./nodes/crash-detection.ts";
 import { DuplicateNodeNameChecker } from "./nodes/duplicate-node-names.ts";
 import { NodeDownTimeoutChecker } from "./nodes/node-down-timeouts.ts";
 import { NodeUpDownEventChecker } from "./nodes/node-events.ts";
+import { OnlySlowChecker } from "./nodes/only-slow.ts";
 import { ProcessExitReasonChecker } from "./processes/exit-reasons.ts";
 import { ProcessMonitorLeakChecker } from "./processes/process-monitor-leaks.ts";
 import { ProcessMonitorChecker } from "./processes/process-monitors.ts";
@@ -44,6 +45,7 @@ export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => Invarian
   (world) => new SpuriousLeaveEventChecker(world),
   (world) => new NodeDownTimeoutChecker(world),
   (world) => new CrashDetectionChecker(world),
+  (world) => (world.plan.isOnlySlow === true ? new OnlySlowChecker(world) : {}),
   (world) => new LockRequestTimeoutChecker(world),
   (world) => new LockLeakChecker(world),
   (world) => new ResolverOverlapChecker(world),

@@ -2,7 +2,11 @@ import type { Cancel, Clock, Now } from "../../../src/kernel/time/clock.ts";
 import { QuorumMachine } from "../../../src/lease/quorum/machine.ts";
 import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
+import { MAX_CLOCK_STEP_MS, TICK_MS } from "../../../src/monitor/limits.ts";
+import { ObservedClock } from "../../../src/monitor/observed-clock.ts";
+import type { Job } from "../../../src/testing/process-clock.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
+import { CLOCK_RESOLUTION_MS, EventLoop } from "../state-machine/event-loop.ts";
 import type { LeaseFault } from "./plan.ts";
 
 export interface SimulatedLeaseClientOptions {
@@ -12,13 +16,12 @@ export interface SimulatedLeaseClientOptions {
   readonly clock: Clock;
   readonly serverCount: number;
   readonly settings: LeaseSettings;
+  jobMsOf(owner: string): number;
   executeSideEffect(node: SimulatedLeaseClient, effect: LeaseEffect): void;
   afterStateTransition(node: SimulatedLeaseClient): void;
   /** Called when an injected fault has actually affected the node. */
   onFaultTriggered(kind: LeaseFault["kind"]): void;
 }
-
-const CLOCK_RESOLUTION_MS = 0.001;
 
 /** The lease client of one simulated node: its state machine, its clock and its timer. */
 export class SimulatedLeaseClient {
@@ -27,6 +30,9 @@ export class SimulatedLeaseClient {
   readonly clock: SkewedClock;
   readonly stateMachine: QuorumMachine;
   readonly #options: SimulatedLeaseClientOptions;
+  readonly #observed = new ObservedClock();
+  #loop: EventLoop | undefined;
+  #jobMs = 0;
   #queuedInputs: LeaseInput[] = [];
   #isProcessingInputs = false;
   #activePauseCount = 0;
@@ -45,6 +51,13 @@ export class SimulatedLeaseClient {
       owner: options.leaseOwnerId,
       servers: options.serverCount,
     });
+    this.#observe();
+  }
+
+  /** The length of the node's jobs, as its peers know it from its heartbeats. */
+  get jobMs(): number {
+    const isBusy = this.#isAlive && !this.isProcessPaused && this.#loop?.isBusy === true;
+    return isBusy && this.#jobMs > MAX_CLOCK_STEP_MS ? this.#jobMs : 0;
   }
 
   get isAlive(): boolean {
@@ -74,17 +87,37 @@ export class SimulatedLeaseClient {
   enqueueInput(input: LeaseInput): void {
     if (!this.#isAlive) return;
     if (this.isProcessPaused) this.#options.onFaultTriggered(this.isHostSuspended ? "suspend" : "pause");
-    this.#queuedInputs.push(input);
-    this.#processInputs();
+    if (this.#loop?.isBlocked === true) this.#options.onFaultTriggered("busy");
+    this.betweenJobs(() => {
+      this.#queuedInputs.push(input);
+      this.#processInputs();
+    });
+  }
+
+  keepBusy(job: Job): Cancel {
+    const tick = (): void => this.enqueueInput({ kind: "tick" });
+    this.#loop ??= new EventLoop(this.#options.clock, this.clock, tick, tick);
+    this.#jobMs = job.jobMs;
+    if (this.isProcessPaused) this.#loop.pause();
+    else this.rescheduleTimer();
+    return this.#loop.keepBusy(job);
+  }
+
+  /** Runs code of the node: at once, unless a job is running. */
+  betweenJobs(run: () => void): void {
+    if (this.#loop?.isBlocked === true) this.#loop.read(run);
+    else run();
   }
 
   /** Pauses the process: it handles no input and fires no timers, but its clocks keep running. */
   pauseProcess(): void {
     this.#activePauseCount += 1;
+    this.#loop?.pause();
   }
 
   resumeProcess(): void {
     this.#activePauseCount -= 1;
+    if (!this.isProcessPaused) this.#loop?.resume(() => {});
     this.enqueueInput({ kind: "tick" });
   }
 
@@ -110,6 +143,7 @@ export class SimulatedLeaseClient {
 
   crash(): void {
     this.#isAlive = false;
+    this.#loop?.kill();
     this.#queuedInputs = [];
     this.#cancelTimer?.();
   }
@@ -118,10 +152,16 @@ export class SimulatedLeaseClient {
   rescheduleTimer(): void {
     this.#cancelTimer?.();
     const { deadlineMs } = this.stateMachine;
-    if (deadlineMs === undefined || !this.#isAlive) return;
-    // A delay below the clock's resolution would not advance time, and the timer would fire in an endless loop.
+    if (!this.isHostSuspended) this.#loop?.timer.set(deadlineMs);
+    if (deadlineMs === undefined || !this.#isAlive || this.#loop !== undefined) return;
     const delayMs = Math.max(CLOCK_RESOLUTION_MS, this.clock.globalDelayUntil(deadlineMs));
     this.#cancelTimer = this.#options.clock.after(delayMs, () => this.enqueueInput({ kind: "tick" }));
+  }
+
+  /** Stands in for the ticks of membership, by which a whole node measures its stalls. */
+  #observe(): void {
+    if (!this.isProcessPaused) this.#observed.advance(this.now().monotonicMs);
+    if (this.#isAlive) (this.#loop ?? this.#options.clock).after(TICK_MS, () => this.#observe());
   }
 
   /** Batches queued commands into one step, as a real node does with the commands of one event-loop turn. */
@@ -139,7 +179,9 @@ export class SimulatedLeaseClient {
     this.#isProcessingInputs = true;
     if (this.clock.isDrifting) this.#options.onFaultTriggered("drift");
     for (let input = this.#takeNextInput(); input !== undefined; input = this.#takeNextInput()) {
-      for (const effect of this.stateMachine.step(input, this.now()))
+      const { monotonicMs, wallMs } = this.now();
+      const stalledMs = this.#observed.stalledMs(monotonicMs);
+      for (const effect of this.stateMachine.step(input, { monotonicMs, wallMs, stalledMs }))
         this.#options.executeSideEffect(this, effect);
       this.#options.afterStateTransition(this);
     }

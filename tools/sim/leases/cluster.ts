@@ -105,6 +105,7 @@ export class SimulatedLeaseCluster {
         serverCount: this.servers.length,
       },
       onFaultTriggered: this.#onFaultTriggered,
+      jobMsOf: (owner) => this.#jobMsOf(owner),
       executeSideEffect: (from, effect) => this.#executeSideEffect(from, effect),
       afterStateTransition: (stepped) => this.afterStateTransition?.(stepped),
     });
@@ -240,9 +241,22 @@ export class SimulatedLeaseCluster {
         this.#sendToPeer(node, effect.owner, [`your turn: ${effect.name}`, effect.name], (other) =>
           other.enqueueInput({ kind: "yourTurn", name: effect.name }),
         );
+        if (this.#jobMsOf(effect.owner) > 0) this.#announceReservation(node, effect);
         break;
     }
     this.onSideEffect?.(node, effect);
+  }
+
+  #jobMsOf(owner: string): number {
+    return this.nodes.find(({ leaseOwnerId }) => leaseOwnerId === owner)?.jobMs ?? 0;
+  }
+
+  #announceReservation(from: SimulatedLeaseClient, { name, owner }: LeaseEffect & { kind: "passOn" }): void {
+    const tell = (node: SimulatedLeaseClient): void => node.enqueueInput({ kind: "reserved", name, owner });
+    for (const node of this.nodes) {
+      if (node === from) tell(node);
+      else this.#sendToPeer(from, node.leaseOwnerId, [`${name} is reserved for ${owner}`, name], tell);
+    }
   }
 
   #sendToServer(node: SimulatedLeaseClient, effect: LeaseEffect & { kind: "send" }): void {
@@ -325,7 +339,7 @@ export class SimulatedLeaseCluster {
       const isDelivered = other.isAlive && !other.isProcessPaused && !isBlocked;
       if (isBlocked) this.#onFaultTriggered("deaf");
       this.traceWriter?.tracePeerMessage(from, other, text, about, isDelivered);
-      if (isDelivered) arrive(other);
+      if (isDelivered) other.betweenJobs(() => arrive(other));
     });
   }
 }

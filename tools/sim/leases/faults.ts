@@ -145,6 +145,9 @@ export class LeaseFaultInjector {
         this.#scheduleFaultEnd(fault, () => node.resumeProcess());
         this.#writePauseToTrace(node.nodeIndex, fault);
         return;
+      case "busy":
+        this.#scheduleFaultEnd(fault, node.keepBusy(fault));
+        return;
       case "crash": {
         this.#options.crashNode(node);
         const next = world.startNode(node.nodeIndex);

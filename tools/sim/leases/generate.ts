@@ -2,6 +2,7 @@ import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { LEASES_WORKLOAD } from "../plans/base-plan.ts";
 import { RandomPicker } from "../plans/random-picker.ts";
+import { withBusyNodesOrLoss } from "./busy-nodes.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults } from "./scenarios.ts";
 
@@ -15,6 +16,10 @@ const MIN_MS_BETWEEN_DATA_LOSSES = 2_600;
 const SCRIPTED_SCENARIO_PROBABILITY = 0.2;
 
 export function generateLeaseTestPlan(seed: string): LeaseTestPlan {
+  return withBusyNodesOrLoss(new RandomPicker(new SeededRandom(`busy ${seed}`)), generateIdleLeasePlan(seed));
+}
+
+export function generateIdleLeasePlan(seed: string): LeaseTestPlan {
   const random = new SeededRandom(`leases ${seed}`);
   const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pickOneOf([3, 3, 3, 5]);

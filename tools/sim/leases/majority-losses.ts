@@ -1,7 +1,7 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { majorityOf } from "../../../src/lease/settings.ts";
 import { RandomPicker } from "../plans/random-picker.ts";
-import { generateLeaseTestPlan } from "./generate.ts";
+import { generateIdleLeasePlan } from "./generate.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import type { OperationsAndFaults } from "./scenarios.ts";
 
@@ -11,7 +11,7 @@ const DATA_AFTER_RESTART = ["kept", "older", "lost", "wiped"] as const;
 /** Adds restarts of most or all servers, and nodes whose wall clocks differ, to an ordinary lease plan. */
 export function generateMajorityLossPlan(seed: string): LeaseTestPlan {
   const picker = new RandomPicker(new SeededRandom(`majority losses ${seed}`));
-  const base = generateLeaseTestPlan(seed);
+  const base = generateIdleLeasePlan(seed);
   const plan = { ...base, servers: picker.trueWithProbability(0.15) ? 7 : base.servers };
   const wallClocks = picker.pickOneOf(["close", "any"] as const);
   const maxOffsetMs = wallClocks === "close" ? plan.settings.ttlMs / 2 - 1 : DAY_MS;

@@ -1,14 +1,17 @@
 import { z } from "zod";
 import { leaseTimes } from "../../../src/lease/settings.ts";
 import { LEASES_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
+import { jobSchemaFields } from "../plans/plan-fields.ts";
 
 /**
  * A plan describes a whole lease simulation as plain JSON. Nodes and servers are identified by index, and a crashed
  * node's replacement keeps its index. Only message delays come from the seed.
  */
 
+export const MAX_PLAN_MS = 600_000;
+
 const nodeOrServerIndexSchema = z.number().int().min(0).max(63);
-const millisecondsSchema = z.number().min(0).max(600_000);
+const millisecondsSchema = z.number().min(0).max(MAX_PLAN_MS);
 const commonOperationFields = {
   atMs: millisecondsSchema,
   node: nodeOrServerIndexSchema,
@@ -52,6 +55,13 @@ const faultSchema = z.discriminatedUnion("kind", [
   z.object({ kind: z.literal("break"), ...linkFaultFields }),
   /** The node's process is paused, while its clocks keep running. */
   z.object({ kind: z.literal("pause"), ...faultTimingFields, node: nodeOrServerIndexSchema }),
+  /** The node runs one synchronous job in each turn of its event loop. */
+  z.object({
+    kind: z.literal("busy"),
+    ...faultTimingFields,
+    node: nodeOrServerIndexSchema,
+    ...jobSchemaFields,
+  }),
   /** The node crashes, and a new node replaces it immediately. */
   z.object({ kind: z.literal("crash"), ...faultTimingFields, node: nodeOrServerIndexSchema }),
   /** The node's host is suspended, which also stops its monotonic clock. */
@@ -129,6 +139,8 @@ export const leaseTestPlanSchema = z
      * `ttlMs`.
      */
     majorityLosses: z.object({ wallClocks: z.enum(["close", "any"]) }).optional(),
+    /** The faults are busy nodes or one silent loss, so no lease is lost, and only waiters time out. */
+    isOnlySlow: z.boolean().optional(),
     /** The start of quiescence: no faults and no new operations after this time. */
     restAtMs: millisecondsSchema,
     operations: z.array(operationSchema),

@@ -2,6 +2,7 @@ import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { InvariantViolation } from "../checking/violation.ts";
 import { withDeterminismGuard } from "../determinism/determinism-guard.ts";
 import { TraceHash } from "../determinism/trace-hash.ts";
+import { INVARIANT_KEEPS_LEASES, INVARIANT_SETTLES } from "../liveness/invariants.ts";
 import {
   INVARIANT_NO_UNCAUGHT_EXCEPTIONS,
   type InvariantViolationInfo,
@@ -24,7 +25,7 @@ import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 import { describeLeaseOperation, describeLeaseSideEffect, LeaseTraceWriter } from "./trace-lines.ts";
 
 /** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
-const STABILIZATION_PERIOD_MS = 12_000;
+const STABILIZATION_TTLS = 12;
 /** Time for the lease servers' initial setup, before the plan starts. */
 const SERVER_SETUP_PERIOD_MS = 300;
 
@@ -112,6 +113,10 @@ class LeaseSimulationRun {
     return this.#cluster.nowMs - SERVER_SETUP_PERIOD_MS;
   }
 
+  get #stabilizationMs(): number {
+    return STABILIZATION_TTLS * this.#testPlan.settings.ttlMs;
+  }
+
   get injectedFaults(): ReadonlyMap<LeaseFault["kind"], number> {
     return this.#faultInjector.injectedFaults;
   }
@@ -127,13 +132,15 @@ class LeaseSimulationRun {
     for (const server of world.servers.keys()) this.#traceWriter?.traceServerStart(server);
     world.advanceTimeBy(SERVER_SETUP_PERIOD_MS);
     for (const operation of operations)
-      world.clock.after(operation.atMs, () => this.#startOperation(operation));
+      world.clock.after(operation.atMs, () =>
+        world.nodeAtIndex(operation.node)?.betweenJobs(() => this.#startOperation(operation)),
+      );
     for (const fault of faults) world.clock.after(fault.atMs, () => this.#faultInjector.inject(fault));
     world.advanceTimeBy(restAtMs);
     this.#faultInjector.endAllFaults();
-    world.advanceTimeBy(STABILIZATION_PERIOD_MS);
+    world.advanceTimeBy(this.#stabilizationMs);
     this.#releaseAllLeases();
-    world.advanceTimeBy(STABILIZATION_PERIOD_MS);
+    world.advanceTimeBy(this.#stabilizationMs);
     if (this.#pendingCommands.size > 0)
       this.#throwInvariantViolation(
         INVARIANT_LEASE_REQUESTS_COMPLETE,
@@ -203,6 +210,14 @@ class LeaseSimulationRun {
             kind: "taken",
             tokens: [effect.refusal.vote.token],
           });
+        else if (
+          this.#testPlan.isOnlySlow === true &&
+          !(open.operation?.kind === "acquire" && open.operation.wait)
+        )
+          this.#throwInvariantViolation(
+            INVARIANT_SETTLES,
+            `${open.operation?.kind} of ${name} by ${node.leaseOwnerId}: ${effect.refusal.kind}`,
+          );
         return;
       case "found":
         if (effect.holder === undefined) this.#leaseHistory.recordOperation(name, { ...span, kind: "free" });
@@ -245,8 +260,10 @@ class LeaseSimulationRun {
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     holdMs: number,
   ): void {
-    const until = Math.min(holdMs, this.#testPlan.restAtMs + STABILIZATION_PERIOD_MS);
-    this.#cluster.clock.after(until, () => this.#releaseLease(node, name, claim, token));
+    const until = Math.min(holdMs, this.#testPlan.restAtMs + this.#stabilizationMs);
+    this.#cluster.clock.after(until, () =>
+      node.betweenJobs(() => this.#releaseLease(node, name, claim, token)),
+    );
   }
 
   #releaseLease(node: SimulatedLeaseClient, name: string, claim: number, token: number): void {
@@ -270,6 +287,8 @@ class LeaseSimulationRun {
   }
 
   #onLeaseLost(node: SimulatedLeaseClient, name: string, claim: number): void {
+    if (this.#testPlan.isOnlySlow === true)
+      this.#throwInvariantViolation(INVARIANT_KEEPS_LEASES, `${node.leaseOwnerId} loses ${name}`);
     for (const holding of this.#heldLeases.get(name) ?? []) {
       if (holding.node === node && holding.acquireRequestId === claim) this.#removeHeldLease(holding);
     }
@@ -352,7 +371,7 @@ class LeaseSimulationRun {
         node: 0,
         name,
         wait: false,
-        timeoutMs: STABILIZATION_PERIOD_MS,
+        timeoutMs: this.#stabilizationMs,
         holdMs: 1e9,
       } as const;
       this.#pendingCommands.set(pendingCommandKey(node, command), { operation, beganMs: this.elapsedMs });
@@ -361,11 +380,11 @@ class LeaseSimulationRun {
         command,
         name,
         wait: false,
-        timeoutMs: STABILIZATION_PERIOD_MS,
+        timeoutMs: this.#stabilizationMs,
         value: Buffer.from(node.leaseOwnerId),
       });
       this.#cluster.advanceTimeBy(
-        STABILIZATION_PERIOD_MS,
+        this.#stabilizationMs,
         () => !this.#pendingCommands.has(pendingCommandKey(node, command)),
       );
       const holdings = [...(this.#heldLeases.get(name) ?? [])];

@@ -10,6 +10,7 @@ export const INVARIANT_SETTLES = "an operation settles in time";
 export const INVARIANT_SUCCEEDS = "an operation fails only if it was lost or its timeout was short";
 export const INVARIANT_SHOWS = "an operation's effect shows in time";
 export const INVARIANT_NOTICED = "a killed or frozen peer is noticed in time";
+export const INVARIANT_MEETS = "a new node meets its peers in time";
 export const INVARIANT_FAILS_OVER = "the work of a departed peer moves in time";
 export const INVARIANT_DRAINS = "a drain ends in time";
 export const INVARIANT_NOTHING_PENDING = "nothing is pending after the faults";

@@ -1,8 +1,10 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
+import { LOSS_RANGE_MS, MAX_JOB_MS } from "../checking/busy-bounds.ts";
 import { LIVENESS_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
 import { compareByTime } from "../plans/generate.ts";
+import { jobSchemaFields } from "../plans/plan-fields.ts";
 import { RandomPicker } from "../plans/random-picker.ts";
 import type { ShrinkSteps } from "../runner/shrink.ts";
 
@@ -12,7 +14,6 @@ export const NODE_COUNT = PEER + 1;
 /** By this time, the nodes know each other, and create their names, singletons and the targets of operations. */
 export const SETUP_AT_MS = 1_500;
 const FIRST_FAULT_AT_MS = 6_000;
-const MAX_JOB_MS = 2_500;
 
 const COMMANDS = ["register", "reregister", "transfer", "update", "unregister", "join", "leave"] as const;
 const STRICT = ["strictRegister", "lookup", "lock", "contendedLock"] as const;
@@ -47,8 +48,7 @@ const busySchema = z.object({
   atMs: afterSetup,
   forMs: milliseconds,
   node: z.int().min(0).max(PEER),
-  jobMs: z.number().min(1),
-  position: z.enum(JOB_POSITIONS),
+  ...jobSchemaFields,
 });
 export type Busy = z.infer<typeof busySchema>;
 
@@ -129,7 +129,7 @@ function generateLoss(picker: RandomPicker): Loss {
   return {
     kind: "loss",
     atMs: FIRST_FAULT_AT_MS + picker.integerBetween(0, 3_000),
-    forMs: picker.integerBetween(200, 2_000),
+    forMs: picker.randomMsInRange(LOSS_RANGE_MS),
     node,
     to: otherNode(picker, node),
     isMutual: picker.trueWithProbability(0.5),

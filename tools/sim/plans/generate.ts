@@ -18,7 +18,7 @@ import {
 } from "./scenarios.ts";
 
 /** The fault kinds that any plan may get. Only dedicated scenarios generate the others. */
-type FaultKind = Exclude<PlannedFault["kind"], "narrow" | "successor" | "stall" | "break">;
+type FaultKind = Exclude<PlannedFault["kind"], "busy" | "narrow" | "successor" | "stall" | "break">;
 
 /** Faults that lose no messages and get no live node declared down, so they never cause a name clash. */
 export const FAULTS_WITHOUT_MESSAGE_LOSS: readonly FaultKind[] = [

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { indexSchema, millisecondsSchema, startTimeSchemaField } from "./plan-fields.ts";
+import { indexSchema, jobSchemaFields, millisecondsSchema, startTimeSchemaField } from "./plan-fields.ts";
 
 /** An injected fault, or a node that joins or leaves. */
 export const faultSchema = z.discriminatedUnion("kind", [
@@ -74,6 +74,14 @@ export const faultSchema = z.discriminatedUnion("kind", [
     ...startTimeSchemaField,
     forMs: millisecondsSchema,
     node: indexSchema,
+  }),
+  /** The node runs one synchronous job in each turn of its event loop. Machine tier only. */
+  z.object({
+    kind: z.literal("busy"),
+    ...startTimeSchemaField,
+    forMs: millisecondsSchema,
+    node: indexSchema,
+    ...jobSchemaFields,
   }),
   z.object({ kind: z.literal("crash"), ...startTimeSchemaField, node: indexSchema }),
   /** Starts a new incarnation of the node. If the old one is still running, it is killed at the same moment. */

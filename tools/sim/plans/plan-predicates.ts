@@ -26,6 +26,10 @@ export function planLosesNoMessages(plan: TestPlan): boolean {
  */
 export function planHasNoPartitions(plan: TestPlan): boolean {
   if (planLosesNoMessages(plan)) return true;
+  if (plan.isOnlySlow === true)
+    return plan.faults.every(
+      (fault) => fault.kind === "deaf" || (fault.kind === "busy" && !maySkipArbiter(fault, plan)),
+    );
   // Nodes that start together on distant servers may find only their neighbours at first.
   if (plan.network !== undefined)
     return (
@@ -40,6 +44,14 @@ export function planHasNoPartitions(plan: TestPlan): boolean {
   return lostMs <= MAX_HARMLESS_OUTAGE_MS && planLosesNoMessages({ ...plan, faults: others });
 }
 
+/** Two longer jobs and a round trip can exceed `arbiterTimeoutMs`. */
+const MAX_HARMLESS_FIRST_JOB_MS = 1_400;
+
+/** Peers wait longer for a busy arbiter only once it has announced its jobs, which it does after the second. */
+function maySkipArbiter({ atMs, jobMs }: { atMs: number; jobMs: number }, { operations }: TestPlan): boolean {
+  return jobMs > MAX_HARMLESS_FIRST_JOB_MS && operations.some((each) => each.atMs < atMs + jobMs);
+}
+
 /** The longest time that a graceful shutdown takes, plus a margin. */
 const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
@@ -51,4 +63,8 @@ function isNodeDownWhenFaultOccurs(nodeIndex: number, index: number, { faults, n
     return fault.kind === "depart" && fault.atMs + MAX_SHUTDOWN_DURATION_MS <= (faults[index]?.atMs ?? 0);
   }
   return nodeIndex >= nodes;
+}
+
+export function longestLossMs({ faults }: TestPlan): number {
+  return Math.max(0, ...faults.map((fault) => (fault.kind === "deaf" ? fault.forMs : 0)));
 }

@@ -409,6 +409,10 @@ export const testPlanSchema = z.object({
   resolverMs: timeRangeSchema,
   /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
   restAtMs: millisecondsSchema,
+  /** The faults are busy nodes or one silent loss, and at most one new, killed or frozen node. So `busy-bounds.ts` applies. */
+  isOnlySlow: z.boolean().optional(),
+  /** Replaces the default on all nodes. Machine tier only. */
+  deadAfterMs: millisecondsSchema.optional(),
   operations: z.array(operationSchema),
   faults: z.array(faultSchema),
 });

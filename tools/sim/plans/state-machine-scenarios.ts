@@ -1,4 +1,5 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
+import { withBusyNodesOrLoss } from "./busy-nodes.ts";
 import { compareByTime, generateClusterTestPlan } from "./generate.ts";
 import type { PlannedOperation, TestPlan } from "./plan.ts";
 import type { PlannedFault } from "./plan-faults.ts";
@@ -14,8 +15,13 @@ interface OperationsAndFaults {
 
 const EMPTY_SCENARIO: OperationsAndFaults = { operations: [], faults: [] };
 
-/** Generates a plan for the machine tier. Plans with disruptive faults get extra scenarios that only this tier runs. */
+/** Generates a plan for the machine tier. */
 export function generateStateMachineTestPlan(seed: string): TestPlan {
+  return withBusyNodesOrLoss(new RandomPicker(new SeededRandom(seed).fork("busy")), generateIdlePlan(seed));
+}
+
+/** Plans with disruptive faults get extra scenarios that only this tier runs. */
+function generateIdlePlan(seed: string): TestPlan {
   const plan = generateClusterTestPlan(seed, generateNodeReplacementFaults);
   if (planHasNoPartitions(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   const random = new SeededRandom(seed).fork("machines");

@@ -25,7 +25,7 @@ const LIVELOCK_EVENT_LIMIT = 200_000;
 export const LOCK_REQUEST_TIMEOUT_MS = 3_000;
 
 /** Inputs and effects that an application cannot observe. */
-const INTERNAL_INPUT_KINDS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
+const INTERNAL_INPUT_KINDS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "lateTurn", "frame", "flush"]);
 const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
@@ -320,6 +320,7 @@ export class SimulatedCluster {
     const times: FailureDetection = {
       ...DEFAULT_TIMES,
       arbiterTimeoutMs: LOCK_REQUEST_TIMEOUT_MS,
+      deadAfterMs: this.plan.deadAfterMs ?? DEFAULT_TIMES.deadAfterMs,
       probeEveryMs: this.plan.probeEveryMs,
       ...this.#clusterOptions.failureDetectionOverrides,
     };

@@ -82,12 +82,16 @@ export class FaultInjector {
         node.pause();
         this.#cluster.clock.after(fault.forMs, () => node.resume());
         return;
+      case "busy":
+        this.#recordFaultPeriod(fault.kind, [fault.node], fault.forMs + fault.jobMs);
+        this.#cluster.clock.after(fault.forMs, node.keepBusy(fault));
+        return;
       case "crash":
         this.#recordFaultPeriod(fault.kind, [fault.node], 0);
         node.kill();
         return;
       case "depart":
-        this.#stopNodeGracefully(node);
+        node.betweenJobs(() => this.#stopNodeGracefully(node));
         return;
       case "drift":
         node.clock.setRate(fault.rate);
@@ -137,7 +141,7 @@ export class FaultInjector {
     const poll = (): void => {
       if (!node.isAlive) return;
       if (retiring.response === undefined && this.#cluster.nowMs - begunMs < 1_000) {
-        this.#cluster.clock.after(10, poll);
+        this.#cluster.clock.after(10, () => node.betweenJobs(poll));
         return;
       }
       if (retiring.response === undefined) this.#recordFaultPeriod("depart", [node.nodeIndex], 0);

@@ -5,10 +5,14 @@ import { NodeMachine } from "../../../src/machine/node-machine.ts";
 import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
+import type { Job } from "../../../src/testing/process-clock.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { longestJobMs, settleMs } from "../checking/busy-bounds.ts";
 import type { TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
+import { longestLossMs } from "../plans/plan-predicates.ts";
+import { EventLoop } from "./event-loop.ts";
 import type { NetworkEndpoint } from "./network.ts";
 
 type SideEffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
@@ -81,6 +85,7 @@ export class SimulatedNode implements NetworkEndpoint {
   readonly #environment: SimulatedNodeEnvironment;
   readonly #random: Random;
   readonly #eventLoopTurnDurationRangeMs: readonly [number, number];
+  #loop: EventLoop | undefined;
   #believesItIsConnected = true;
   #connectionEpoch = 1;
   #lastProcessNumber = 0;
@@ -140,6 +145,11 @@ export class SimulatedNode implements NetworkEndpoint {
       this.#inputsQueuedWhilePaused.push(input);
       return;
     }
+    if (this.#loop?.isBlocked === true) {
+      this.#environment.triggeredFaultKinds.add("busy");
+      this.#loop.read(() => this.enqueueInput(input));
+      return;
+    }
     if (this.#isProcessingInputs) {
       this.#queuedInputs.push(input);
       return;
@@ -197,9 +207,14 @@ export class SimulatedNode implements NetworkEndpoint {
     this.enqueueInput(stateMachineInput);
     // Only requests about names get the short timeout. Cutting a shutdown short could grant a name twice.
     const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in stateMachineInput;
-    const withinMs = (hasShortTimeout ? this.#environment.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
+    const { plan } = this.#environment;
+    const usualMs =
+      plan.isOnlySlow === true
+        ? settleMs(longestJobMs(plan.faults), longestLossMs(plan))
+        : REQUEST_TIMEOUT_MS;
+    const withinMs = (hasShortTimeout ? plan.patienceMs : undefined) ?? usualMs;
     if (tracked.response === undefined)
-      this.#environment.clock.after(withinMs, () => this.#cancelRequest(tracked));
+      this.#environment.clock.after(withinMs, () => this.betweenJobs(() => this.#cancelRequest(tracked)));
     return tracked;
   }
 
@@ -209,7 +224,32 @@ export class SimulatedNode implements NetworkEndpoint {
     return this.#lastMonitorId;
   }
 
+  keepBusy(job: Job): Cancel {
+    const onLateTurn = (): void => {
+      this.enqueueInput({ kind: "lateTurn" });
+      this.#transmitOutbox();
+    };
+    this.#loop ??= new EventLoop(
+      this.#environment.clock,
+      this.clock,
+      () => this.enqueueInput({ kind: "tick" }),
+      onLateTurn,
+    );
+    if (this.isPaused) this.#loop.pause();
+    else this.#endEventLoopTurn();
+    this.#cancelTickTimer?.();
+    this.#scheduleTickTimer();
+    return this.#loop.keepBusy(job);
+  }
+
+  /** Runs code of the node's program: at once, unless a job is running. */
+  betweenJobs(run: () => void): void {
+    if (this.#loop?.isBlocked === true) this.#loop.read(run);
+    else run();
+  }
+
   pause(): void {
+    this.#loop?.pause();
     this.#inputsQueuedWhilePaused ??= [];
   }
 
@@ -220,8 +260,9 @@ export class SimulatedNode implements NetworkEndpoint {
     if (pausedInputs !== undefined && pausedInputs.length > 0)
       this.#environment.triggeredFaultKinds.add("pause");
     for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.enqueueInput(input);
-    this.enqueueInput({ kind: "tick" });
-    for (const run of this.#timersDueWhilePaused.splice(0)) run();
+    if (this.#loop === undefined) this.enqueueInput({ kind: "tick" });
+    else this.#loop.resume(() => {});
+    for (const run of this.#timersDueWhilePaused.splice(0)) this.betweenJobs(run);
   }
 
   /** Disconnects the node from the bus. The node finds out through `detectDisconnect`, or when it reconnects. */
@@ -271,6 +312,7 @@ export class SimulatedNode implements NetworkEndpoint {
     this.isAlive = false;
     this.exitedAtMs = this.#environment.nowMs;
     this.#cancelTickTimer?.();
+    this.#loop?.kill();
     this.#environment.onNodeExited(this);
   }
 
@@ -346,7 +388,7 @@ export class SimulatedNode implements NetworkEndpoint {
         this.#environment.onNodeReady(this);
         return;
       case "fatal":
-        this.#environment.clock.after(0, () => this.leaveCluster());
+        this.#environment.clock.after(0, () => this.betweenJobs(() => this.leaveCluster()));
         return;
       case "notify":
       case "nameEvent":
@@ -389,10 +431,11 @@ export class SimulatedNode implements NetworkEndpoint {
       return;
     this.#isInEventLoopTurn = true;
     const [min, max] = this.#eventLoopTurnDurationRangeMs;
-    if (max === 0) this.#endEventLoopTurn();
+    if (this.#loop !== undefined) this.#loop.endOfTurn(() => this.#endEventLoopTurn());
+    else if (max === 0) this.#endEventLoopTurn();
     else
       this.#environment.clock.after(min + fraction(this.#random) * (max - min), () => {
-        if (this.isAlive && !this.isPaused) this.#endEventLoopTurn();
+        if (this.isAlive && !this.isPaused && this.#loop === undefined) this.#endEventLoopTurn();
         else this.#isInEventLoopTurn = false;
       });
   }
@@ -401,6 +444,10 @@ export class SimulatedNode implements NetworkEndpoint {
     if (this.#needsFlushAtTurnEnd) this.enqueueInput({ kind: "flush" });
     this.#needsFlushAtTurnEnd = false;
     this.#isInEventLoopTurn = false;
+    this.#transmitOutbox();
+  }
+
+  #transmitOutbox(): void {
     const frames = this.#outgoingMessages;
     if (frames.length === 0) return;
     this.#outgoingMessages = [];
@@ -414,6 +461,10 @@ export class SimulatedNode implements NetworkEndpoint {
   /** As in production, keep a timer that is too early: an extra wake-up is cheaper than resetting it after each step. */
   #scheduleTickTimer(): void {
     const dueMs = this.stateMachine.deadlineMs;
+    if (this.#loop !== undefined) {
+      this.#loop.timer.set(dueMs);
+      return;
+    }
     if (dueMs === undefined || (this.#nextTickAtMs !== undefined && this.#nextTickAtMs <= dueMs)) return;
     this.#cancelTickTimer?.();
     this.#nextTickAtMs = dueMs;

@@ -24,8 +24,12 @@ export class OperationRunner {
 
   execute(operation: PlannedOperation): void {
     const node = this.#cluster.nodeAtIndex(operation.node);
+    node?.betweenJobs(() => this.#execute(node, operation));
+  }
+
+  #execute(node: SimulatedNode, operation: PlannedOperation): void {
     // A paused node cannot make requests.
-    if (node === undefined || !node.isReady || node.isPaused) return;
+    if (!node.isReady || node.isPaused) return;
     switch (operation.kind) {
       case "register":
       case "takeover":

@@ -73,6 +73,8 @@ export function describeFault(fault: PlannedFault): string {
       const part = "share" in fault && fault.share !== undefined ? ` to ${fault.share} of it` : "";
       return `${fault.kind} n${fault.from} → n${fault.to}${part}, for ${fault.forMs} ms`;
     }
+    case "busy":
+      return `jobs of ${fault.jobMs} ms (${fault.position}), for ${fault.forMs} ms`;
     default:
       return "forMs" in fault ? `${fault.kind}, for ${fault.forMs} ms` : fault.kind;
   }
@@ -81,7 +83,13 @@ export function describeFault(fault: PlannedFault): string {
 /** Periodic messages, which the trace leaves out. */
 const PERIODIC_MESSAGES: ReadonlySet<string> = new Set(["beat", "pulse", "watchCheck"]);
 
-const INPUTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set(["tick", "flush", "watching", "spawned"]);
+const INPUTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set([
+  "tick",
+  "lateTurn",
+  "flush",
+  "watching",
+  "spawned",
+]);
 
 /** Effects that the trace leaves out. A message is traced where it arrives or is lost, not where it is sent. */
 const SIDE_EFFECTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set([

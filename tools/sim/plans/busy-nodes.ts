@@ -1,0 +1,68 @@
+import { JOB_POSITIONS, type Job } from "../../../src/testing/process-clock.ts";
+import { detectionMs, LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "../checking/busy-bounds.ts";
+import { compareByTime } from "./generate.ts";
+import type { TestPlan } from "./plan.ts";
+import type { PlannedFault } from "./plan-faults.ts";
+import type { RandomPicker } from "./random-picker.ts";
+
+/** By this time, the nodes know each other. */
+const FIRST_FAULT_AT_MS = 3_000;
+
+/** Picks one or two nodes and their jobs. Long jobs are the hard case, so they get more weight. */
+export function pickBusyNodes(picker: RandomPicker, nodes: number, maxJobMs: number) {
+  const first = picker.integerBetween(0, nodes - 1);
+  const busy = picker.trueWithProbability(0.3) ? [first, (first + 1) % nodes] : [first];
+  return busy.map((node): Job & { kind: "busy"; node: number } => ({
+    kind: "busy",
+    node,
+    jobMs: picker.integerOnLogScale(picker.pickOneOf([50, 0.6 * maxJobMs]), maxJobMs),
+    position: picker.pickOneOf(JOB_POSITIONS),
+  }));
+}
+
+/** Adds busy nodes to the faults of a few plans, and turns a few others into `isOnlySlow` plans. */
+export function withBusyNodesOrLoss(picker: RandomPicker, plan: TestPlan): TestPlan {
+  const roll = picker.nextFloat();
+  if (roll >= 0.12 || plan.faults.some(({ kind }) => kind === "successor")) return plan;
+  if (roll < 0.015) return toLongJobsPlan(picker, plan);
+  if (roll < 0.07) return toOnlySlowPlan(picker, plan);
+  const busy = pickBusyNodes(picker, plan.nodes, MAX_JOB_MS).map((job) => {
+    const atMs = picker.integerBetween(400, plan.restAtMs >> 1);
+    return { ...job, atMs, forMs: plan.restAtMs - atMs };
+  });
+  return { ...plan, faults: [...plan.faults, ...busy].sort(compareByTime) };
+}
+
+function toOnlySlowPlan(picker: RandomPicker, { patienceMs: _, ...plan }: TestPlan): TestPlan {
+  const { nodes } = plan;
+  const atMs = FIRST_FAULT_AT_MS + picker.integerBetween(0, 1_000);
+  const jobs = picker.trueWithProbability(0.7) ? pickBusyNodes(picker, nodes, MAX_JOB_MS) : [];
+  const jobMs = longestJobMs(jobs);
+  const lossMs = jobMs > 0 ? 0 : picker.randomMsInRange(LOSS_RANGE_MS);
+  const beginMs = picker.pickOneOf([FIRST_FAULT_AT_MS, atMs + jobMs, atMs + jobMs]);
+  const operations = plan.operations.map((each) => ({ ...each, atMs: beginMs + each.atMs }));
+  const restAtMs = atMs + jobMs + plan.restAtMs + settleMs(jobMs, lossMs);
+  const faults: PlannedFault[] = jobs.map((job) => ({ ...job, atMs, forMs: restAtMs - atMs }));
+  if (lossMs > 0) {
+    const loss = { kind: "deaf", atMs, forMs: lossMs } as const;
+    faults.push({ ...loss, from: 0, to: 1 });
+    if (picker.trueWithProbability(0.5)) faults.push({ ...loss, from: 1, to: 0 });
+  }
+  const gone = { atMs: atMs + picker.integerBetween(0, plan.restAtMs), node: nodes - 1 };
+  const frozen = { kind: "pause", ...gone, forMs: detectionMs("freeze", jobMs, lossMs) + 1 } as const;
+  const joins = { kind: "restart", atMs: gone.atMs, node: nodes } as const;
+  faults.push(...picker.pickOneOf<PlannedFault[]>([[], [], [joins], [{ kind: "crash", ...gone }], [frozen]]));
+  return { ...plan, isOnlySlow: true, restAtMs, operations, faults };
+}
+
+/** A new node joins one whose jobs need a raised `deadAfterMs`. */
+function toLongJobsPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
+  const job = { jobMs: picker.integerBetween(5_000, 8_000), position: picker.pickOneOf(JOB_POSITIONS) };
+  const atMs = FIRST_FAULT_AT_MS + picker.integerBetween(0, 3 * job.jobMs);
+  const restAtMs = atMs + settleMs(job.jobMs, 0);
+  const faults: PlannedFault[] = [
+    { kind: "busy", atMs: FIRST_FAULT_AT_MS, forMs: restAtMs - FIRST_FAULT_AT_MS, node: 0, ...job },
+    { kind: "restart", atMs, node: plan.nodes },
+  ];
+  return { ...plan, isOnlySlow: true, deadAfterMs: 60_000, restAtMs, operations: [], faults };
+}

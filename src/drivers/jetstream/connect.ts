@@ -14,6 +14,7 @@ import { explainTls, isHandshakeFirst, negotiateTls, tlsOptionsFor } from "../..
 import type { Clock } from "../../kernel/time/clock.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { abortableConnect } from "./sockets.ts";
+import { withTimeout } from "./timeouts.ts";
 
 /** A server that has just sent its INFO line. The TLS options for package `nats` depend on that line. */
 export interface GreetedServer {
@@ -87,22 +88,24 @@ async function connectOnce(
       : tlsOptions;
   try {
     return await abortableConnect(clock, attempt.signal, () =>
-      connect({
-        ...options,
-        servers: `${isIPv6(host) ? `[${host}]` : host}:${address.port}`,
-        // The name is resolved already: the package's own lookup ignores the hosts file.
-        resolve: false,
-        reconnect: false,
-        ignoreClusterUpdates: true,
-        inboxPrefix: settings.inboxPrefix,
-        timeout: settings.dialTimeoutMs,
-        tls: tls() as NonNullable<ConnectionOptions["tls"]>,
-        // The package gives no other sign of the greeting.
-        authenticator: (nonce) => {
-          attempt.onGreeted();
-          return authenticator?.(nonce);
-        },
-      }),
+      withTimeout(clock, settings.dialTimeoutMs, (timeout) =>
+        connect({
+          ...options,
+          servers: `${isIPv6(host) ? `[${host}]` : host}:${address.port}`,
+          // The name is resolved already: the package's own lookup ignores the hosts file.
+          resolve: false,
+          reconnect: false,
+          ignoreClusterUpdates: true,
+          inboxPrefix: settings.inboxPrefix,
+          timeout,
+          tls: tls() as NonNullable<ConnectionOptions["tls"]>,
+          // The package gives no other sign of the greeting.
+          authenticator: (nonce) => {
+            attempt.onGreeted();
+            return authenticator?.(nonce);
+          },
+        }),
+      ),
     );
   } catch (error) {
     const { code, chainedError } = looseFields<"code" | "chainedError">(error);

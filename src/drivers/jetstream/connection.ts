@@ -10,7 +10,7 @@ import {
 } from "nats";
 import { followStatuses, readPermission } from "../../clients/nats/client.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
-import { type Cancel, type Clock, waitAtMost } from "../../kernel/time/clock.ts";
+import { type Cancel, type Clock, monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
 import { type JetstreamFailure, NO_RESPONDERS, readAcknowledgement, refusalOf, remedyFor } from "./errors.ts";
 import { GapHandler, type GapResult } from "./gap-handler.ts";
@@ -26,6 +26,7 @@ import {
   warnOfVersion,
 } from "./stream.ts";
 import { countStreams } from "./stream-probe.ts";
+import { listenedNow, withTimeout } from "./timeouts.ts";
 
 export interface ConnectionSettings {
   readonly nats: NatsSettings;
@@ -36,7 +37,7 @@ export interface ConnectionSettings {
   readonly clientName: string;
   /** A unique subject prefix for replies. */
   readonly inbox: string;
-  /** The connection is dropped after this long without a reply from the server or a message from the log. */
+  /** The connection is dropped after this much listening time without a reply from the server or a message from the log. */
   readonly silentMs: number;
   readonly clock: Clock;
 }
@@ -77,6 +78,7 @@ export class JetstreamConnection {
   #lastDelivered = 0;
   #maxStoredBytes = Number.POSITIVE_INFINITY;
   #acceptsEntries = true;
+  #mayFork = false;
   #cancelWatch: Cancel = () => undefined;
   #hasEnded = false;
 
@@ -85,7 +87,7 @@ export class JetstreamConnection {
     this.#settings = settings;
     this.#handlers = handlers;
     this.#sweeper = new SocketSweeper(client);
-    this.#lastMessageMs = settings.clock.now().monotonicMs;
+    this.#lastMessageMs = listenedNow(settings.clock);
     this.#stopFollowing = followStatuses(client, (event) => {
       const forbidden = event.kind === "refused" ? readPermission(event.words) : undefined;
       if (forbidden !== undefined && !this.#hasEnded)
@@ -112,13 +114,22 @@ export class JetstreamConnection {
       },
       settings.clock,
     );
+    // Every call of the JetStream API goes through this method.
+    const request = client.request.bind(client);
+    client.request = (subject, data, options) =>
+      withTimeout(settings.clock, silentMs, (timeout) => request(subject, data, { ...options, timeout }));
     return new JetstreamConnection(client, settings, handlers);
   }
 
   /** True if nothing has come from the log for `silentMs`. */
   get isSilent(): boolean {
     const { clock, silentMs } = this.#settings;
-    return this.#lastMessageMs + silentMs <= clock.now().monotonicMs;
+    return this.#lastMessageMs + silentMs <= listenedNow(clock);
+  }
+
+  /** The time for `StaleReplyFilter`. Where it guards against a forked log, it is real time: a split can hide in a stall. */
+  get replyTimeMs(): number {
+    return (this.#mayFork ? monotonicNow : listenedNow)(this.#settings.clock);
   }
 
   /** The size of the largest message that both the server and the stream accept. */
@@ -128,16 +139,16 @@ export class JetstreamConnection {
 
   /** @param wasElsewhere true if the stream is known to be at another site, which may be down now */
   async checkStream(wasElsewhere = false): Promise<StreamCheck> {
-    const { silentMs } = this.#settings;
+    const { clock } = this.#settings;
     const plan = planFor(this.#settings.plan, this.#client.info?.cluster);
     const fault = checkVersion(this.#client.info?.version ?? "");
     if (fault !== undefined) return { kind: "refused", message: fault };
-    const manager = await this.#client.jetstreamManager({ checkAPI: false, timeout: silentMs });
+    const manager = await this.#client.jetstreamManager({ checkAPI: false });
     this.#manager = manager;
     const greeting = await findStream(
       manager,
       plan,
-      async () => wasElsewhere || (await countStreams(this.#client, plan, 1)) > 0,
+      async () => wasElsewhere || (await countStreams(this.#client, plan, 1, clock)) > 0,
     );
     const warning = warnOfVersion(this.#client.info?.version ?? "", plan.replicas);
     if (greeting.kind === "refused" || warning === undefined) return greeting;
@@ -147,6 +158,7 @@ export class JetstreamConnection {
   /** Starts consuming the log at sequence number `first`, for as long as the connection lasts. */
   async read({ config }: StreamInfo, first: number): Promise<void> {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
+    this.#mayFork = warnOfVersion(this.#client.info?.version ?? "", config.num_replicas) !== undefined;
     if (config.max_msg_size > 0) this.#maxStoredBytes = config.max_msg_size;
     this.#client.subscribe(`${inbox}.log`, { callback: (_error, message) => this.#deliver(message) });
     this.#client.subscribe(`${inbox}.ack.*`, { callback: (_error, message) => this.#onPublishAck(message) });
@@ -169,7 +181,7 @@ export class JetstreamConnection {
       const refusal = refusalOf(error);
       throw new Error(`${refusal.description}. ${remedyFor(refusal, plan)}.`);
     }
-    this.#lastMessageMs = this.#settings.clock.now().monotonicMs;
+    this.#lastMessageMs = listenedNow(this.#settings.clock);
     this.#watchSilence();
   }
 
@@ -228,7 +240,7 @@ export class JetstreamConnection {
   #watchSilence(): void {
     const { clock, silentMs } = this.#settings;
     if (this.#hasEnded) return;
-    const leftMs = this.#lastMessageMs + silentMs - clock.now().monotonicMs;
+    const leftMs = this.#lastMessageMs + silentMs - listenedNow(clock);
     if (leftMs <= 0) {
       this.fail("the stream stopped answering");
       return;
@@ -238,7 +250,7 @@ export class JetstreamConnection {
 
   #deliver(message: Msg): void {
     if (this.#hasEnded) return;
-    this.#lastMessageMs = this.#settings.clock.now().monotonicMs;
+    this.#lastMessageMs = listenedNow(this.#settings.clock);
     if (message.headers?.code === CONTROL_STATUS_CODE && message.data.length === 0) {
       this.#onStatusMessage(message);
       return;

@@ -60,6 +60,9 @@ export const HEARTBEAT_MS = 500;
  */
 export const SILENCE_TIMEOUT_MS = { min: 1_500, max: 5_000 } as const;
 
+/** The timeout that package `nats` gets, in milliseconds. It counts the node's own stalls, so it only cleans up after ours. */
+export const PACKAGE_TIMEOUT_MS = 300_000;
+
 /** Reconnect backoff, in milliseconds. Random, with a cap that doubles from `first` to `last`. Retries never stop. */
 export const REDIAL_MS = { first: 100, last: 2_000 } as const;
 

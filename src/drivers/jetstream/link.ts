@@ -2,6 +2,7 @@ import type { ServerAddress } from "../../clients/nats/address.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction } from "../../kernel/random.ts";
+import { afterListening } from "../../kernel/time/active-time.ts";
 import type { Cancel } from "../../kernel/time/clock.ts";
 import { encodeEntry, type LogEntry, type LogNote } from "../../lease/codec/entry.ts";
 import { LOG_START } from "../../lease/codec/log-mark.ts";
@@ -155,9 +156,13 @@ export class JetstreamLink {
     };
     this.#session = session;
     const { dialTimeoutMs } = this.#settings.jetstream.nats;
-    session.cancelDeadline = this.#dependencies.clock.after(CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs, () => {
-      this.#onFailed(session, "reading the lease log took too long");
-    });
+    session.cancelDeadline = afterListening(
+      this.#dependencies.clock,
+      CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs,
+      () => {
+        this.#onFailed(session, "reading the lease log took too long");
+      },
+    );
     try {
       await this.#connect(session);
     } catch (error) {
@@ -196,7 +201,7 @@ export class JetstreamLink {
     session.compactor = new LogCompactor({
       ...{ connection, author, plan: this.#plan, warnings: this.#warnings },
       isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
-      isHanging: () => session.staleReplies.hasTimedOut(this.#dependencies.clock.now().monotonicMs),
+      isHanging: () => session.staleReplies.hasTimedOut(connection.replyTimeMs),
     });
     const greeting = await connection.checkStream(this.#streamSite === "elsewhere");
     if (this.#session !== session) return;
@@ -301,7 +306,7 @@ export class JetstreamLink {
     if (reader?.isSnapshotDue === true && this.#isTrusted) session.compactor?.writeSnapshot(reader);
     session.refusalBackoff.reset();
     this.#warnings.onAccepted();
-    const isLate = session.staleReplies.isLate(number, this.#dependencies.clock.now().monotonicMs);
+    const isLate = session.staleReplies.isLate(number, session.connection?.replyTimeMs ?? 0);
     if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
     if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
     else this.#handlers.onReply(id, isLate ? TOO_LATE : reply);
@@ -405,7 +410,7 @@ export class JetstreamLink {
   #publish(session: ConnectionState, id: number, request: LeaseRequest | LogNote): void {
     this.#lastEntryNumber += 1;
     const { configuration } = this.#settings;
-    session.staleReplies.onSent(this.#lastEntryNumber, this.#dependencies.clock.now().monotonicMs);
+    session.staleReplies.onSent(this.#lastEntryNumber, session.connection?.replyTimeMs ?? 0);
     const mark = this.#reader?.mark ?? LOG_START;
     const entry = { author: session.author, number: this.#lastEntryNumber, id, configuration, mark, request };
     session.connection?.publish("entry", encodeEntry(entry), id);
@@ -418,7 +423,7 @@ export class JetstreamLink {
     const session = this.#session;
     if (session !== undefined) this.#reportLoss(session);
     // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
-    if (session?.isOpen === true && session.staleReplies.hasTimedOut(clock.now().monotonicMs)) {
+    if (session?.isOpen === true && session.staleReplies.hasTimedOut(session.connection?.replyTimeMs ?? 0)) {
       this.#warnings.onRefused(NO_ANSWER);
     }
     if (session?.isOpen === true && this.#isTrusted) {

@@ -1,11 +1,11 @@
 import { randomId } from "../../kernel/random.ts";
 import { handlersOf } from "../../lease/link.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../../lease/port.ts";
-import type { LeaseRequest } from "../../lease/requests.ts";
 import type { LeaseSettings } from "../../lease/settings.ts";
 import { SILENCE_TIMEOUT_MS } from "./limits.ts";
 import { JetstreamLink } from "./link.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
+import { measureStalls } from "./timeouts.ts";
 
 /** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
 const LAYOUT = 3;
@@ -28,6 +28,7 @@ export class JetstreamLeaseStore implements LeaseStore {
   open(options: LeaseOpenOptions): LeaseLinks {
     const { lease } = this.#jetstream;
     const { clockRateBound, ttlMs } = lease;
+    const clock = measureStalls(options.clock);
     const link = new JetstreamLink(
       {
         jetstream: this.#jetstream,
@@ -35,27 +36,19 @@ export class JetstreamLeaseStore implements LeaseStore {
         nonce: randomId(options.random),
         silentMs: Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3)),
       },
-      options,
+      { ...options, clock },
       handlersOf(SERVER_INDEX, options),
     );
-    return new JetstreamLinks(link);
-  }
-}
-
-class JetstreamLinks implements LeaseLinks {
-  readonly #link: JetstreamLink;
-  #closing: Promise<void> | undefined;
-
-  constructor(link: JetstreamLink) {
-    this.#link = link;
-  }
-
-  send(server: number, id: number, request: LeaseRequest): void {
-    if (server === SERVER_INDEX) this.#link.send(id, request);
-  }
-
-  close(): Promise<void> {
-    this.#closing ??= this.#link.close();
-    return this.#closing;
+    let closing: Promise<void> | undefined;
+    return {
+      send(server, id, request) {
+        if (server === SERVER_INDEX) link.send(id, request);
+      },
+      close() {
+        clock.stop();
+        closing ??= link.close();
+        return closing;
+      },
+    };
   }
 }

@@ -1,5 +1,8 @@
-import { headers, type NatsConnection, RequestStrategy } from "nats";
-import { STREAM_PROBE_MS } from "./limits.ts";
+import { headers, type Msg, type NatsConnection, type QueuedIterator, RequestStrategy } from "nats";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import type { Cancel } from "../../kernel/time/clock.ts";
+import { realClock } from "../../kernel/time/real-clock.ts";
+import { PACKAGE_TIMEOUT_MS, STREAM_PROBE_MS } from "./limits.ts";
 import type { StreamSpec } from "./stream.ts";
 
 /**
@@ -7,13 +10,21 @@ import type { StreamSpec } from "./stream.ts";
  * subjects but not the JetStream API, so only a publish finds a stream beyond it. The message demands a stream name that cannot
  * exist, so each stream replies with an error and stores nothing.
  */
-export async function countStreams(client: NatsConnection, plan: StreamSpec, max: number): Promise<number> {
+export async function countStreams(
+  client: NatsConnection,
+  plan: StreamSpec,
+  max: number,
+  clock = realClock,
+): Promise<number> {
   const condition = headers();
   condition.set("Nats-Expected-Stream", "*");
-  const options = { headers: condition, strategy: RequestStrategy.Timer, maxWait: STREAM_PROBE_MS };
+  const options = { headers: condition, strategy: RequestStrategy.Timer, maxWait: PACKAGE_TIMEOUT_MS };
   let count = 0;
+  let cancel: Cancel | undefined;
   try {
-    for await (const reply of await client.requestMany(plan.subjects.replace(">", "entry"), "", options)) {
+    const replies = await client.requestMany(plan.subjects.replace(">", "entry"), "", options);
+    cancel = afterActiveTime(clock, STREAM_PROBE_MS, () => (replies as QueuedIterator<Msg>).stop());
+    for await (const reply of replies) {
       // Another program that listens to these subjects may reply too.
       if (/"stream":\s*"([^"]*)"/.exec(reply.string())?.[1] === plan.stream) count += 1;
       if (count === max) break;
@@ -21,5 +32,6 @@ export async function countStreams(client: NatsConnection, plan: StreamSpec, max
   } catch {
     // There are no responders. Or a permission or the connection is missing, which the next request reports.
   }
+  cancel?.();
   return count;
 }

@@ -1,0 +1,29 @@
+import { ErrorCode, NatsError } from "nats";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import { type Cancel, type Clock, monotonicNow, withStalls } from "../../kernel/time/clock.ts";
+import { HEARTBEAT_MS, PACKAGE_TIMEOUT_MS } from "./limits.ts";
+
+/** Runs an operation of package `nats`, and fails with the package's timeout error after `ms` of listening time. */
+export function withTimeout<T>(clock: Clock, ms: number, run: (timeout: number) => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const work = run(Math.max(ms, PACKAGE_TIMEOUT_MS));
+    const cancel = afterActiveTime(clock, ms, () => reject(NatsError.errorForCode(ErrorCode.Timeout)));
+    work.finally(cancel).then(resolve, reject);
+  });
+}
+
+/** Returns a clock whose listening time stands still while its timer is overdue. Unlike the node's, it works during `startNode`. */
+export function measureStalls(clock: Clock): Clock & { readonly stop: Cancel } {
+  let [totalMs, dueMs] = [0, Number.POSITIVE_INFINITY];
+  let cancel: Cancel;
+  const stalledMs = (): number => totalMs + Math.max(0, monotonicNow(clock) - dueMs);
+  const tick = (): void => {
+    totalMs = stalledMs();
+    dueMs = monotonicNow(clock) + HEARTBEAT_MS;
+    cancel = clock.after(HEARTBEAT_MS, tick);
+  };
+  tick();
+  return { ...withStalls(clock, stalledMs), stop: () => cancel() };
+}
+
+export const listenedNow = (clock: Clock): number => clock.listenedMs?.() ?? monotonicNow(clock);

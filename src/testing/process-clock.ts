@@ -20,6 +20,9 @@ export interface Job {
 /** Node.js gives each timer at least this delay, so a timer that is set after a job may have to wait for the next one. */
 const MIN_TIMER_MS = 1;
 
+/** Real time passes between the end of a turn and the next timers, so a deadline that was rounded up is reached by then. */
+const MIN_TURN_MS = 0.01;
+
 /**
  * The clocks, timers and event loop of one simulated OS process. They can drift, and they pause and end with the process. After a
  * pause, all overdue timers fire before any input is read, as in Node.js.
@@ -45,6 +48,7 @@ export class ProcessClock implements Clock {
   readonly #due = new Set<Timer>();
   readonly #unread: (() => void)[] = [];
   #isStepSet = false;
+  #blockedMs = 0;
 
   /** @param turnMs returns the duration of the next turn of the event loop */
   constructor(global: Clock, turnMs: () => number) {
@@ -64,7 +68,7 @@ export class ProcessClock implements Clock {
   now(): Now {
     const { monotonicMs, wallMs } = this.#local.now();
     // A timer's callback must see its due time as reached, despite rounding errors in the rate conversion.
-    return { monotonicMs: Math.max(monotonicMs, this.#floorMs), wallMs };
+    return { monotonicMs: Math.max(monotonicMs, this.#floorMs), wallMs: wallMs + this.#blockedMs };
   }
 
   after(delayMs: number, run: () => void, idleUntil?: IdleUntil): Cancel {
@@ -103,6 +107,14 @@ export class ProcessClock implements Clock {
     return () => {
       if (this.#job === job) this.#job = undefined;
     };
+  }
+
+  /** Runs one job inside the current callback. This clock jumps to its end at once, and the next callback waits for the others. */
+  block(jobMs: number): void {
+    this.#floorMs = this.now().monotonicMs + jobMs;
+    this.#blockedMs += jobMs;
+    this.#busyLoop ??= this.#busyTurns(true);
+    this.#setStep(0);
   }
 
   setRate(rate: number): void {
@@ -169,8 +181,10 @@ export class ProcessClock implements Clock {
    * The turns of Node's event loop: due timers, one read of the sockets, then end-of-turn callbacks. Each phase takes only what was
    * waiting when it began. Yields the time until the next step, and does so after each callback, so that microtasks run.
    */
-  *#busyTurns(): Generator<number> {
+  *#busyTurns(isInTurn = false): Generator<number> {
+    if (isInTurn) yield* this.#each(this.#turn.splice(0));
     while (this.#job !== undefined || this.#due.size + this.#unread.length > 0) {
+      if (isInTurn) yield MIN_TURN_MS;
       const timers = [...this.#due].map((timer) => () => this.#run(timer));
       this.#due.clear();
       yield* this.#each(timers.splice(0, Math.ceil(timers.length / 2)));
@@ -201,9 +215,12 @@ export class ProcessClock implements Clock {
     if (this.#isStepSet) return;
     this.#isStepSet = true;
     this.#global.after(inMs, () => {
-      const step = this.#isDead || this.isPaused ? undefined : this.#busyLoop?.next();
+      const blockedMs = this.#blockedMs;
+      this.#blockedMs = 0;
+      const step = this.#isDead || this.isPaused || blockedMs > 0 ? undefined : this.#busyLoop?.next();
       this.#isStepSet = false;
-      if (step?.done === false) this.#setStep(step.value);
+      if (blockedMs > 0) this.#setStep(blockedMs);
+      else if (step?.done === false) this.#setStep(step.value);
     });
   }
 

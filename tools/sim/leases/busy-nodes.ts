@@ -4,6 +4,12 @@ import { pickBusyNodes } from "../plans/busy-nodes.ts";
 import type { RandomPicker } from "../plans/random-picker.ts";
 import { type LeaseFault, type LeaseTestPlan, MAX_PLAN_MS } from "./plan.ts";
 
+/** With `amongTimers`, the first renewal can leave two jobs late, and its reply waits for a third. Longer jobs cost the lease. */
+const MAX_TIMER_JOB_MS = 2_100;
+
+/** Just short of `requestMs`, so that a renewal and its retry are each almost a whole job late. */
+const AWKWARD_JOB_MS = 1_650;
+
 /** Adds busy nodes to the faults of a few plans, and turns a few others into `isOnlySlow` plans. */
 export function withBusyNodesOrLoss(picker: RandomPicker, original: LeaseTestPlan): LeaseTestPlan {
   const roll = picker.nextFloat();
@@ -28,25 +34,49 @@ function stretch(plan: LeaseTestPlan, factor: number): LeaseTestPlan {
 
 function toOnlySlowPlan(picker: RandomPicker, plan: LeaseTestPlan): LeaseTestPlan {
   const jobs = picker.trueWithProbability(0.75) ? pickBusyNodes(picker, plan.nodes, MAX_JOB_MS) : [];
-  const lossMs = jobs.length > 0 ? 0 : picker.randomMsInRange(LOSS_RANGE_MS);
+  const lossMs =
+    jobs.length > 0 && picker.trueWithProbability(0.3) ? 0 : picker.randomMsInRange(LOSS_RANGE_MS);
   const timeoutMs = settleMs(longestJobMs(jobs), lossMs);
   const restAtMs = plan.restAtMs + timeoutMs;
-  const busy = jobs.map((job) => {
+  const busy = jobs.flatMap((job): LeaseFault[] => {
     const atMs = picker.integerBetween(0, plan.restAtMs >> 1);
-    return { ...job, atMs, forMs: restAtMs - atMs };
+    const jobMs = Math.min(
+      job.jobMs,
+      picker.pickOneOf([MAX_JOB_MS, MAX_JOB_MS, AWKWARD_JOB_MS]),
+      job.position === "amongTimers" ? MAX_TIMER_JOB_MS : MAX_JOB_MS,
+    );
+    const fault = { ...job, jobMs, atMs, forMs: restAtMs - atMs };
+    // A node that is busy from its start must also open its sessions between jobs.
+    return picker.trueWithProbability(0.3)
+      ? [{ kind: "crash", atMs, forMs: 0, node: job.node }, fault]
+      : [fault];
   });
+  const operation = picker.pickOneOf(plan.operations);
+  const { node } = jobs[0] ?? operation;
+  const { ttlMs } = DEFAULT_LEASE_SETTINGS;
+  // A node renews early only once it knows that it is busy.
+  const firstLossMs = Math.max(operation.atMs, ...busy.map(({ atMs }) => atMs + ttlMs));
+  const losses: LeaseFault[] = [];
+  for (
+    let atMs = firstLossMs;
+    lossMs > 0 && atMs < restAtMs;
+    atMs += picker.integerBetween(2 * ttlMs, 3 * ttlMs)
+  )
+    losses.push(...generateLoss(plan, { atMs, forMs: lossMs, node }));
+  const held = { kind: "acquire", atMs: 0, node, name: "held", wait: false, holdMs: restAtMs } as const;
   return {
     ...plan,
     ...{ isOnlySlow: true, areClocksSound: true, settings: DEFAULT_LEASE_SETTINGS, restAtMs },
-    operations: plan.operations.map((each) => ({ ...each, timeoutMs })),
-    faults: lossMs > 0 ? generateLoss(picker, plan, lossMs) : busy,
+    operations: [held, ...plan.operations].map((each) => ({ ...each, timeoutMs })),
+    faults: [...busy, ...losses],
   };
 }
 
-/** As an operation begins, its node stops hearing its peers and the servers, whose replies may cross the same route. */
-function generateLoss(picker: RandomPicker, plan: LeaseTestPlan, forMs: number): LeaseFault[] {
-  const { atMs, node } = picker.pickOneOf(plan.operations);
-  const loss = { atMs, forMs, node };
+/** The node stops hearing its peers and the servers, whose replies may cross the same route. */
+function generateLoss(
+  plan: LeaseTestPlan,
+  loss: { atMs: number; forMs: number; node: number },
+): LeaseFault[] {
   return [
     ...Array.from({ length: plan.nodes }, (_, other) => ({ kind: "deaf", ...loss, other }) as const),
     ...Array.from({ length: plan.servers }, (_, server) => ({ kind: "mute", ...loss, server }) as const),

@@ -37,6 +37,8 @@ const trafficSchema = z.object({
   to: survivor,
   count: z.int().min(1),
   everyMs: milliseconds,
+  /** How many others want a contended lock, on `to` and on the third node. Default 1. */
+  rivals: z.int().min(1).optional(),
   /** A long timeout is longer than any bound, so that it never ends an operation in time. */
   timeout: z.enum(["default", "long", "none"]),
 });
@@ -49,6 +51,8 @@ const busySchema = z.object({
   forMs: milliseconds,
   node: z.int().min(0).max(PEER),
   ...jobSchemaFields,
+  /** If set, a handler runs the jobs, wherever that is in a turn. Another node keeps this many calls to it pending. */
+  callers: z.int().min(1).optional(),
 });
 export type Busy = z.infer<typeof busySchema>;
 
@@ -72,6 +76,8 @@ const planSchema = z.object({
   workload: z.literal(LIVENESS_WORKLOAD),
   seed: z.string(),
   delayMs: z.tuple([milliseconds, milliseconds]),
+  /** How many turns of the event loop a request to the store needs, as one to a file does. Default 1. */
+  storeTurns: z.int().min(1).optional(),
   restAtMs: milliseconds,
   operations: z.array(trafficSchema),
   faults: z.array(z.union([busySchema, lossSchema, departureSchema])),
@@ -92,11 +98,28 @@ export function generateLivenessTestPlan(seed: string): LivenessTestPlan {
     generateTraffic(picker, picker.pickOneOf<Busy | Loss>(faults), maxDelayMs),
   );
   const departures = how === undefined ? [] : [{ kind: how, atMs: picker.pickOneOf(operations).atMs }];
+  const variant = new RandomPicker(new SeededRandom(seed).fork("variant"));
+  const storeTurns = variant.pickOneOf([1, 1, 3]);
+  for (const each of operations)
+    if (each.kind === "contendedLock") each.rivals = variant.pickOneOf([1, 2, 4]);
+  const [first] = faults;
+  if (
+    first?.kind === "busy" &&
+    faults.length === 1 &&
+    first.node !== PEER &&
+    variant.trueWithProbability(0.3)
+  )
+    faults[0] = {
+      ...first,
+      jobMs: first.jobMs > 1_500 ? MAX_JOB_MS : first.jobMs,
+      callers: variant.integerBetween(1, 3),
+    };
   return {
     format: 1,
     workload: LIVENESS_WORKLOAD,
     seed,
     delayMs: [0.2, maxDelayMs],
+    storeTurns,
     restAtMs: Math.max(...faults.map(({ atMs, forMs }) => atMs + forMs)),
     operations: operations.sort(compareByTime),
     faults: [...faults, ...departures].sort(compareByTime),

@@ -7,6 +7,7 @@ import { CLEANUP_MS, FAILOVER_MS } from "./bounds.ts";
 import { Holdings } from "./holdings.ts";
 import {
   INVARIANT_NOTHING_PENDING,
+  INVARIANT_SAVES,
   INVARIANT_SETTLES,
   INVARIANT_SHOWS,
   INVARIANT_SUCCEEDS,
@@ -16,6 +17,7 @@ import {
   type LivenessTestPlan,
   type Loss,
   NODE_COUNT,
+  PEER,
   SETUP_AT_MS,
   type Traffic,
 } from "./plan.ts";
@@ -51,14 +53,35 @@ async function execute(world: LivenessSimulation, plan: LivenessTestPlan): Promi
   await cluster.runFor(Math.max(plan.restAtMs, ...lastStartMs) - SETUP_AT_MS);
   await cluster.runFor(CLEANUP_MS);
   checkNothingIsPending(world);
+  for (const index of world.healthy) {
+    const { failedSaves } = world.node(index).stats().objects;
+    if (failedSaves > 0) throw world.reportViolation(INVARIANT_SAVES, `${failedSaves} failed on n${index}`);
+  }
 }
 
 function keepBusy(world: LivenessSimulation, fault: Busy): void {
-  const { forMs, jobMs, node, position } = fault;
+  const { callers, forMs, jobMs, node, position } = fault;
   const clock = world.cluster.at(`n${node}`)?.clock;
   if (clock === undefined) return;
-  world.recordEvent(`n${node}`, `runs jobs of ${jobMs} ms (${position})`, "fault");
-  world.cluster.clock.after(forMs, clock.keepBusy(fault));
+  world.recordEvent(
+    `n${node}`,
+    `runs jobs of ${jobMs} ms (${callers === undefined ? position : "in a handler"})`,
+    "fault",
+  );
+  if (callers === undefined) world.cluster.clock.after(forMs, clock.keepBusy(fault));
+  else for (let caller = 0; caller < callers; caller += 1) void requestJobs(world, fault);
+}
+
+async function requestJobs(world: LivenessSimulation, { atMs, forMs, jobMs, node }: Busy): Promise<void> {
+  const from = (node + 1) % PEER;
+  const { clock, network } = world.cluster;
+  const { pid } = world.node(node).spawn(() => {
+    world.clockOf(node).block(jobMs);
+    // What the handler's microtasks send must not arrive before the job has ended.
+    for (const to of world.healthy) clock.after(0, network.clog(`n${node}`, `n${to}`, jobMs));
+  });
+  while (world.cluster.nowMs < atMs + forMs)
+    await world.node(from).call(pid, "job", { timeoutMs: Number.POSITIVE_INFINITY });
 }
 
 function dropFrames(world: LivenessSimulation, { forMs, isMutual, node, to }: Loss): void {

@@ -17,11 +17,13 @@ export class LivenessSimulation extends DurableObjectSimulation {
   hasPeerDeparted = false;
   /** How many deadlines are still running. */
   unmet = 0;
+  readonly #storeTurns: number;
 
   constructor(plan: LivenessTestPlan, tracer: TraceLineListener | undefined) {
     const fixed = { workload: OBJECTS_WORKLOAD, nodes: NODE_COUNT, variant: "strict", idleMs: 1 } as const;
     super({ ...plan, ...fixed, operations: [], faults: [] }, tracer);
     this.bounds = new Bounds(plan);
+    this.#storeTurns = plan.storeTurns ?? 1;
   }
 
   protected override optionsOfNode(): Partial<NodeOptions> {
@@ -59,7 +61,11 @@ export class LivenessSimulation extends DurableObjectSimulation {
   /** The shared store, whose replies reach this node like any other input. */
   storeOf(index: number): ObjectStore {
     const clock = this.clockOf(index);
-    const read = <T>(reply: T) => new Promise<T>((resolve) => clock.read(() => resolve(reply)));
+    const read = async <T>(reply: T): Promise<T> => {
+      for (let turn = 0; turn < this.#storeTurns; turn += 1)
+        await new Promise<void>((resolve) => clock.read(resolve));
+      return reply;
+    };
     return {
       claim: (...given) => this.store.claim(...given).then(read),
       save: (...given) => this.store.save(...given).then(read),

@@ -4,7 +4,7 @@ import { createPubSub } from "../../../src/features/pubsub/create.ts";
 import { defineService } from "../../../src/features/services/define.ts";
 import { pause, untilAborted } from "../../../src/kernel/time/clock.ts";
 import { INVARIANT_RUNS_ONCE } from "./invariants.ts";
-import type { Traffic } from "./plan.ts";
+import { PEER, type Traffic } from "./plan.ts";
 import type { LivenessSimulation } from "./simulation.ts";
 
 const TIMEOUTS = { default: {}, long: { timeoutMs: 600_000 }, none: { timeoutMs: Number.POSITIVE_INFINITY } };
@@ -215,10 +215,12 @@ export class Target {
     return { start: () => controller.abort(), shows: () => isCancelled };
   }
 
-  /** The callee takes the lock again and again, until the caller has had it. */
+  /** Rivals take the lock again and again, until the caller has had it. */
   #prepareContendedLock(name: string): Action {
     const world = this.#world;
-    const { node, to } = this.#traffic;
+    const { node, rivals: count = 1, to } = this.#traffic;
+    const third = PEER - node - to;
+    const rivals = Array.from({ length: count }, (_, index) => (index % 2 === 0 ? to : third));
     let holder: number | undefined;
     let isOver = false;
     const hold = async (index: number, ms: number): Promise<void> => {
@@ -227,16 +229,19 @@ export class Target {
       if (ms > 0) await pause(world.clockOf(index), ms);
       holder = undefined;
     };
-    const compete = async (onHeld: () => void): Promise<void> => {
+    const compete = async (rival: number, onHeld: () => void): Promise<void> => {
       const turn = (): Promise<void> => {
         onHeld();
-        return hold(to, HOLD_MS);
+        return hold(rival, HOLD_MS);
       };
-      await world.turnOf(to);
-      while (!isOver) await this.#callee.strictNames.withLock(name, turn, TIMEOUTS.none);
+      await world.turnOf(rival);
+      while (!isOver) await world.node(rival).strictNames.withLock(name, turn, TIMEOUTS.none);
     };
     return {
-      before: () => new Promise<void>((onHeld) => void compete(onHeld)),
+      before: () =>
+        new Promise<void>((onHeld) => {
+          for (const rival of rivals) void compete(rival, onHeld);
+        }),
       start: async () => {
         try {
           await this.#caller.strictNames.withLock(name, () => hold(node, 0), this.#wait);

@@ -3,6 +3,7 @@ import { detectionMs, LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "
 import { compareByTime } from "./generate.ts";
 import type { TestPlan } from "./plan.ts";
 import type { PlannedFault } from "./plan-faults.ts";
+import { planLosesNoMessages } from "./plan-predicates.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
 /** By this time, the nodes know each other. */
@@ -15,7 +16,7 @@ export function pickBusyNodes(picker: RandomPicker, nodes: number, maxJobMs: num
   return busy.map((node): Job & { kind: "busy"; node: number } => ({
     kind: "busy",
     node,
-    jobMs: picker.integerOnLogScale(picker.pickOneOf([50, 0.6 * maxJobMs]), maxJobMs),
+    jobMs: picker.integerOnLogScale(picker.pickOneOf([50, 0.6 * maxJobMs, maxJobMs]), maxJobMs),
     position: picker.pickOneOf(JOB_POSITIONS),
   }));
 }
@@ -23,9 +24,12 @@ export function pickBusyNodes(picker: RandomPicker, nodes: number, maxJobMs: num
 /** Adds busy nodes to the faults of a few plans, and turns a few others into `isOnlySlow` plans. */
 export function withBusyNodesOrLoss(picker: RandomPicker, plan: TestPlan): TestPlan {
   const roll = picker.nextFloat();
-  if (roll >= 0.12 || plan.faults.some(({ kind }) => kind === "successor")) return plan;
+  if (roll >= 0.19 || plan.faults.some(({ kind }) => kind === "successor")) return plan;
+  // Only these plans show the rare mistakes in the handover of an arbiter.
+  if (planLosesNoMessages(plan) && plan.faults.some(({ kind }) => kind === "depart")) return plan;
   if (roll < 0.015) return toLongJobsPlan(picker, plan);
-  if (roll < 0.07) return toOnlySlowPlan(picker, plan);
+  if (roll < 0.11) return toOnlySlowPlan(picker, plan);
+  if (roll >= 0.16) return toDetectionPlan(picker, plan);
   const busy = pickBusyNodes(picker, plan.nodes, MAX_JOB_MS).map((job) => {
     const atMs = picker.integerBetween(400, plan.restAtMs >> 1);
     return { ...job, atMs, forMs: plan.restAtMs - atMs };
@@ -41,6 +45,20 @@ function toOnlySlowPlan(picker: RandomPicker, { patienceMs: _, ...plan }: TestPl
   const lossMs = jobMs > 0 ? 0 : picker.randomMsInRange(LOSS_RANGE_MS);
   const beginMs = picker.pickOneOf([FIRST_FAULT_AT_MS, atMs + jobMs, atMs + jobMs]);
   const operations = plan.operations.map((each) => ({ ...each, atMs: beginMs + each.atMs }));
+  // Enough names that each node is the arbiter of some, at any point of a job.
+  for (let index = 0; index < 20; index += 1) {
+    const node = index % nodes;
+    const name = `own ${index}`;
+    operations.push({
+      kind: "register",
+      atMs: beginMs + picker.integerBetween(0, plan.restAtMs),
+      node,
+      name,
+      owner: node,
+      process: 0,
+    });
+  }
+  operations.sort(compareByTime);
   const restAtMs = atMs + jobMs + plan.restAtMs + settleMs(jobMs, lossMs);
   const faults: PlannedFault[] = jobs.map((job) => ({ ...job, atMs, forMs: restAtMs - atMs }));
   if (lossMs > 0) {
@@ -65,4 +83,23 @@ function toLongJobsPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
     { kind: "restart", atMs, node: plan.nodes },
   ];
   return { ...plan, isOnlySlow: true, deadAfterMs: 60_000, restAtMs, operations: [], faults };
+}
+
+/** Two nodes with long jobs must notice that a third was killed, without suspecting each other. No other traffic helps them. */
+function toDetectionPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
+  const forMs = settleMs(MAX_JOB_MS, 0);
+  const busy = { kind: "busy", atMs: FIRST_FAULT_AT_MS, forMs } as const;
+  const faults: PlannedFault[] = [
+    { ...busy, node: 0, jobMs: MAX_JOB_MS, position: picker.pickOneOf(JOB_POSITIONS) },
+    { ...busy, node: 1, jobMs: picker.integerBetween(1_500, MAX_JOB_MS), position: "beforeEndOfTurn" },
+    { kind: "crash", atMs: FIRST_FAULT_AT_MS + picker.integerBetween(0, 15_000), node: 2 },
+  ];
+  return {
+    ...plan,
+    isOnlySlow: true,
+    nodes: Math.max(3, plan.nodes),
+    restAtMs: busy.atMs + forMs,
+    operations: [],
+    faults,
+  };
 }

@@ -51,8 +51,13 @@ export class ResolverOverlapChecker implements InvariantChecker {
   ): void {
     const { faultPeriods, nowMs } = this.#cluster;
     if (running === undefined || nowMs - running.startedAtMs < MAX_RESOLVER_TIMEOUT_MS) return;
-    // A paused node reads the verdict before it notices that the timeout has expired.
-    if (faultPeriods.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.startedAtMs)) return;
+    // A paused or busy node reads the verdict before it notices that the timeout has expired.
+    if (
+      faultPeriods.some(
+        ({ kind, untilMs }) => (kind === "pause" || kind === "busy") && untilMs >= running.startedAtMs,
+      )
+    )
+      return;
     this.#cluster.recordCoverage("a resolver answers too late");
     const visible = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
     if (visible !== undefined)

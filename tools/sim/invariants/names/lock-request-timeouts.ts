@@ -2,6 +2,7 @@ import type { NodeId } from "../../../../src/kernel/ids.ts";
 import type { ClusterMessage } from "../../../../src/machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../../../../src/machine/types.ts";
 import type { InvariantChecker } from "../../checking/invariant-checker.ts";
+import { INVARIANT_WAITS_FOR_ARBITER } from "../../liveness/invariants.ts";
 import { LOCK_REQUEST_TIMEOUT_MS, type SimulatedCluster } from "../../state-machine/cluster.ts";
 import type { SimulatedNode } from "../../state-machine/node.ts";
 
@@ -57,6 +58,20 @@ export class LockRequestTimeoutChecker implements InvariantChecker {
     if (!sentAt.has(key)) sentAt.set(key, this.#cluster.nowMs);
   }
 
+  /** An idle node waits for an arbiter that has announced its jobs. Other faults may block that arbiter's queue. */
+  #checkBusyArbiter(node: SimulatedNode, name: string, { lockServerId }: CancelledLockRequest): void {
+    const { faultPeriods, plan } = this.#cluster;
+    const onlyOthersAreBusy = faultPeriods.every(
+      ({ affectedNodeIndexes, kind }) => kind === "busy" && affectedNodeIndexes?.[0] !== node.nodeIndex,
+    );
+    if (plan.isOnlySlow !== true || !onlyOthersAreBusy || node.stateMachine.jobMsOf(lockServerId) === 0)
+      return;
+    this.#cluster.throwInvariantViolation(
+      INVARIANT_WAITS_FOR_ARBITER,
+      `${name}: ${lockServerId} by ${node.id}`,
+    );
+  }
+
   #checkNotCancelledEarly(
     node: SimulatedNode,
     to: NodeId,
@@ -70,6 +85,7 @@ export class LockRequestTimeoutChecker implements InvariantChecker {
       );
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
     if (withdrawn === undefined || withdrawn.lockServerCount > 1 || withdrawn.lockServerId === to) return;
+    this.#checkBusyArbiter(node, name, withdrawn);
     const waitedMs = this.#cluster.nowMs - withdrawn.sentAtMs;
     if (waitedMs < LOCK_REQUEST_TIMEOUT_MS * MIN_ELAPSED_FRACTION_OF_TIMEOUT)
       this.#cluster.throwInvariantViolation(

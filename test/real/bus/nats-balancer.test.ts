@@ -71,6 +71,32 @@ test.each([
   expect(unreachable.connections > 0).toBe(closed > 0);
 });
 
+test("a configured server that greets and then hangs does not delay the advertised ones", async () => {
+  const route = `127.0.0.1:${await freePort()}`;
+  await using server = await NatsServer.start({ config: `cluster { name: c, listen: "${route}" }` });
+  await using other = await NatsServer.start({
+    config: `cluster { name: c, listen: "127.0.0.1:-1", routes: ["nats://${route}"] }`,
+  });
+  await eventually(async () => (await firstResponse(server.port))?.includes(`:${other.port}`) === true);
+  await using hanging = await SilentServer.start({
+    greeting: `INFO {"server_id":"x","max_payload":1024}\r\n`,
+  });
+  await using balancer = await TcpProxy.start(server.port);
+  const real = new RealClock();
+  // The head start of a login never runs out, but that of a connection does.
+  const after = (ms: number, run: () => void) => (ms < 300 ? real.after(ms, run) : () => undefined);
+  const bus = natsBus({ servers: `127.0.0.1:${balancer.port}`, dialTimeoutMs });
+  const { connection } = await BusPeer.connect(bus, "a", {
+    clock: Object.assign(new RealClock(), { after }),
+  });
+  await using _closing = { [Symbol.asyncDispose]: () => connection.close() };
+  balancer.divertNext(Array.from({ length: 10 }, () => hanging.port));
+  balancer.cut();
+  balancer.heal();
+  await eventually(() => connection.epoch === 2);
+  expect(hanging.connections).toBeGreaterThan(0);
+});
+
 test("the bus connects again if a stall has used up the server's time for the login", async () => {
   await using server = await NatsServer.start();
   const greeting = `INFO {"server_id":"late","max_payload":1024}\r\n-ERR 'Authentication Timeout'\r\n`;

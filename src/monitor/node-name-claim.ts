@@ -54,9 +54,14 @@ export class NodeNameClaim {
   }
 
   step(input: NodeNameClaimInput, now: Now): readonly NodeNameClaimEffect[] {
-    const elapsedMs = this.#clock.advance(now.monotonicMs);
+    const { deadAfterMs } = this.#times;
+    const beforeMs = this.#clock.nowMs;
+    // A busy node stalls in every step, but reads its socket in between. So those stalls count, and postpone the timeout only once.
+    const jobMs = beforeMs < this.#pausedUntilMs ? Math.floor(deadAfterMs / 4) : 0;
+    const elapsedMs = this.#clock.advance(now.monotonicMs, Math.max(MAX_CLOCK_STEP_MS, jobMs));
     const nowMs = this.#clock.nowMs;
-    if (elapsedMs > MAX_CLOCK_STEP_MS) this.#pausedUntilMs = nowMs + NAME_PROBE_EVERY_MS;
+    if (elapsedMs > MAX_CLOCK_STEP_MS && beforeMs < this.#sinceMs + deadAfterMs)
+      this.#pausedUntilMs = nowMs + NAME_PROBE_EVERY_MS;
     switch (input.kind) {
       case "start":
         this.#open = true;

@@ -285,3 +285,16 @@ describe("checking that a node name is free", () => {
     ]);
   });
 });
+
+test.each([250, 2_500])(
+  "a node that starts with jobs of %i ms replaces a frozen one of its name",
+  (jobMs) => {
+    const claim = new NodeNameClaim(DEFAULT_TIMES);
+    const at = (ms: number) => ({ monotonicMs: ms, wallMs: ms });
+    claim.step({ kind: "start" }, at(0));
+    let nowMs = jobMs;
+    while (nowMs < 60_000 && claim.step({ kind: "tick" }, at(nowMs))[0]?.kind !== "free") nowMs += jobMs;
+    expect(nowMs).toBeGreaterThanOrEqual(DEFAULT_TIMES.deadAfterMs);
+    expect(nowMs).toBeLessThanOrEqual(DEFAULT_TIMES.deadAfterMs + 4 * jobMs);
+  },
+);

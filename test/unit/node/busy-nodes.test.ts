@@ -88,6 +88,16 @@ test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle o
   }),
 );
 
+test("C5: a waiter does not time out while it leaves a free lock to a busy node", () =>
+  whileBusy([1_000, "beforeEndOfTurn"], async ([busy, idle], sim) => {
+    const lease = await idle.strictNames.register("x", idle.spawn());
+    await betweenJobs(busy, () => void busy.strictNames.withLock("x", () => {}).catch(() => {}));
+    await sim.sleep(3_050);
+    const lock = idle.strictNames.withLock("x", () => "held", { timeoutMs: 900 });
+    await lease.release();
+    expect(await lock).toBe("held");
+  }));
+
 test("a node's own jobs do not make its store's requests time out", () =>
   whileBusy([2_500, "beforeEndOfTurn"], async ([busy], sim) => {
     const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });

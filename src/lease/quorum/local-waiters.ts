@@ -8,8 +8,6 @@ export interface LocalWaiter {
   readonly claim: number;
   /** 0 until a server has given it one. Only `LocalWaiters` writes it. */
   ticket: number;
-  /** The nodes that the name was last known to be reserved for, and when, on the monotonic clock. */
-  reservation?: { readonly owners: readonly string[]; readonly atMs: number } | undefined;
   readonly timeoutMs: number;
   readonly isGranted: boolean;
   /** True if it timed out while the name was being handed over. */

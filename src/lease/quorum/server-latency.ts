@@ -3,7 +3,7 @@ import type { SlowServers } from "./types.ts";
 
 /** A server's round trip is the shortest of this many. Replies that a stall has delayed arrive together, so the last is quick. */
 const SAMPLES = 3;
-/** A lookup must read twice within half of `ttlMs`. */
+/** With fewer, one lost renewal ends a session. */
 const MIN_ROUND_TRIPS_PER_TTL = 4;
 /** Errors recommend a `ttlMs` of this many round trips, to leave room for jitter. */
 const ADVISED_ROUND_TRIPS_PER_TTL = 6;

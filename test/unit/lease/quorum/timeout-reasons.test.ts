@@ -23,7 +23,7 @@ test("a timeout while another node holds the lease is not blamed on slow servers
 
 test("a lease lookup that times out on slow servers advises a longer ttlMs", () => {
   const world = withDistantNode();
-  expect(world.refused(world.lookup(world.node(1), "free", 2 * TTL_MS))).toMatchObject({
+  expect(world.refused(world.lookup(world.node(1), "free", TTL_MS / 2))).toMatchObject({
     kind: "noQuorum",
     reached: 0,
     slow: { servers: 3, roundTripMs: SLOW_ROUND_TRIP_MS, advisedTtlMs: 6 * SLOW_ROUND_TRIP_MS },

@@ -1,4 +1,9 @@
-import { followStatuses, isUnauthorized, type NatsClient } from "../../clients/nats/client.ts";
+import {
+  followStatuses,
+  isLoginTimeout,
+  isUnauthorized,
+  type NatsClient,
+} from "../../clients/nats/client.ts";
 import { causesOf } from "../../clients/nats/first-successful.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
@@ -132,8 +137,12 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Pr
   });
 }
 
-const CHECK_LISTENING =
-  "Check that a NATS server is listening there and that this machine may connect to it.";
+function remedyFor(cause: unknown): string {
+  if (cause instanceof TlsError) return cause.remedy;
+  return isLoginTimeout(cause)
+    ? "If this program blocks its event loop, raise the server's authorization.timeout."
+    : "Check that a NATS server is listening there and that this machine may connect to it.";
+}
 
 function toConnectError(cause: unknown): UnauthorizedError | BusClosedError {
   const reason = messageOf(cause);
@@ -145,7 +154,7 @@ function toConnectError(cause: unknown): UnauthorizedError | BusClosedError {
       { cause: unauthorized },
     );
   }
-  const remedies = new Set(causes.map((each) => (each instanceof TlsError ? each.remedy : CHECK_LISTENING)));
+  const remedies = new Set(causes.map(remedyFor));
   return new BusClosedError(`Cannot connect to NATS at ${reason}. ${[...remedies].join(" ")}`, {
     cause: causes.length === 1 ? causes[0] : cause,
   });

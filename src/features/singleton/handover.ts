@@ -101,16 +101,18 @@ export class JobHandover {
   }
 
   /** A lease's release does not queue behind other jobs' states, as the offer does. So it waits until a successor has the offer. */
-  async #announce(): Promise<void> {
+  async #announce(tries = 0): Promise<void> {
     const { machine, outbox, roundTrips } = this.#core;
     const { strict } = this.#group;
-    const timeoutMs = roundTrips.waitMs(ANNOUNCE[strict ? "strict" : "plain"]);
+    // A busy successor would miss a fixed timeout in every try.
+    const timeoutMs = roundTrips.waitMs(ANNOUNCE[strict ? "strict" : "plain"]) * 2 ** tries;
     try {
       await this.#node.settled({ timeoutMs });
     } catch (error) {
       if (!strict || !this.hasState || !outbox.isFlowing || !(error instanceof TimeoutError)) return;
       const nodes = this.#group.others().flatMap(({ node }) => (machine.isSuspect(node) ? [] : node));
-      if (nodes.length > 0 && nodes.every((node) => error.lagging.includes(node))) await this.#announce();
+      if (nodes.length > 0 && nodes.every((node) => error.lagging.includes(node)))
+        await this.#announce(tries + 1);
     }
   }
 

@@ -46,15 +46,18 @@ function earlierWorkMs(atMs: number, entry: DeadlineEntry): number {
 export class Deadlines {
   /** For keep-alives and long polls: see `backgroundOf`. */
   readonly background: Deadlines;
+  /** For polls and postponed work. Unlike timeouts, they need not wait for the sockets after a stall. */
+  readonly prompt: Deadlines;
   readonly #clock: Clock;
   readonly #timer: DeadlineTimer;
   readonly #heap = new DueHeap<DeadlineEntry>();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, isPrompt = false) {
     this.#clock = clock;
     this.background = clock.skipping === undefined ? this : new Deadlines(clock.skipping.background);
     const idleUntil = (): number => this.#heap.entries.reduce(earlierWorkMs, Number.POSITIVE_INFINITY);
-    this.#timer = new DeadlineTimer(clock, () => this.#expireDue(), idleUntil);
+    this.#timer = new DeadlineTimer(clock, () => this.#expireDue(), idleUntil, isPrompt);
+    this.prompt = isPrompt ? this : new Deadlines(clock, true);
   }
 
   nowMs(): number {
@@ -84,6 +87,7 @@ export class Deadlines {
   close(): void {
     this.#timer.close();
     this.#heap.clear();
+    if (this.prompt !== this) this.prompt.close();
     if (this.background !== this) this.background.close();
   }
 

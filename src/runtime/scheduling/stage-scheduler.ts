@@ -11,7 +11,7 @@ export class StageScheduler {
   /** The index of the next stage. Equals the number of stages if no turn is in progress. */
   #position: number;
   #needsAnotherTurn = false;
-  #hasFlushedEarly = false;
+  #earlyFlushes = 0;
   #closed = false;
 
   /** @param flush sends what the outbox has collected so far */
@@ -35,12 +35,12 @@ export class StageScheduler {
   }
 
   /**
-   * Flushes in a microtask, at most once per turn. For a call or reply that is alone, waiting for the end of the turn would only add
+   * Flushes in a microtask, by default once per turn. For a call or reply that is alone, waiting for the end of the turn would only add
    * latency. Call it after the message has been added to the outbox, which has scheduled a turn.
    */
-  flushEarly(): void {
-    if (this.#hasFlushedEarly) return;
-    this.#hasFlushedEarly = true;
+  flushEarly(timesPerTurn = 1): void {
+    if (this.#earlyFlushes >= timesPerTurn) return;
+    this.#earlyFlushes += 1;
     nextMicrotask(this.#flush);
   }
 
@@ -50,7 +50,7 @@ export class StageScheduler {
 
   #start(): void {
     this.#needsAnotherTurn = false;
-    this.#hasFlushedEarly = false;
+    this.#earlyFlushes = 0;
     this.#position = 0;
     for (let stage = 0; stage < this.#stages.length; stage += 1) this.#clock.endOfTurn(this.#runNext);
   }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type ClusterNode, defineObject } from "../../../src/index.ts";
+import { type ClusterNode, defineObject, defineService } from "../../../src/index.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
 import { betweenJobs, keepBusy } from "../../support/clocks/busy-node.ts";
 
@@ -87,6 +87,63 @@ test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle o
     await Promise.all(rivals);
   }),
 );
+
+test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by new requests", (jobMs, position) =>
+  whileBusy([jobMs, position], async ([busy, idle], sim) => {
+    const lease = await idle.strictNames.register("x", idle.spawn());
+    const order: string[] = [];
+    const lock = (node: ClusterNode) =>
+      node.strictNames.withLock("x", () => order.push(node.name), { timeoutMs: 60_000 });
+    await betweenJobs(busy, () => void lock(busy));
+    await sim.sleep(4 * jobMs + 50);
+    await lease.release();
+    await sim.sleep(400);
+    await lock(idle);
+    expect(order).toEqual([busy.name, idle.name]);
+  }),
+);
+
+test.each(JOBS)("a node with jobs of %i ms (%s) sees the release of a watched strict name", (...job) =>
+  whileBusy(job, async ([busy, idle], sim) => {
+    const lease = await idle.strictNames.register("x", idle.spawn());
+    const watch = await betweenJobs(busy, () => busy.strictNames.watch("x"));
+    await sim.eventually(() => busy.strictNames.whereis("x") !== undefined);
+    await lease.release();
+    await sim.eventually(() => busy.strictNames.whereis("x") === undefined, { withinMs: 60_000 });
+    await watch.return?.();
+  }),
+);
+
+test("sends to a full service wait for its busy node", () =>
+  whileBusy([2_500, "beforeEndOfTurn"], async ([busy, idle], sim) => {
+    let ran = 0;
+    const Work = defineService("work", { calls: { run: () => sim.sleep(10).then(() => ++ran) } });
+    await betweenJobs(busy, () => void busy.serve(Work, { concurrency: 1 }));
+    await sim.sleep(10_000);
+    for (let sent = 0; sent < 5; sent += 1) idle.send({ service: "work" }, { call: "run", args: [] });
+    await sim.eventually(() => ran === 5, { withinMs: 60_000 });
+  }));
+
+test("a busy successor gets the state of a strict singleton", () =>
+  whileBusy([2_500, "beforeEndOfTurn"], async ([busy, idle], sim) => {
+    const received: unknown[] = [];
+    const run = (node: ClusterNode) =>
+      void node.singleton(
+        "job",
+        ({ handed }) => {
+          received.push(handed);
+          return { stop: () => "state" };
+        },
+        { strict: true },
+      );
+    run(idle);
+    await sim.sleep(20_000);
+    await betweenJobs(busy, () => run(busy));
+    await sim.sleep(20_000);
+    await idle.drain();
+    await sim.eventually(() => received.length === 2);
+    expect(received).toEqual([undefined, "state"]);
+  }));
 
 test("C5: a waiter does not time out while it leaves a free lock to a busy node", () =>
   whileBusy([1_000, "beforeEndOfTurn"], async ([busy, idle], sim) => {

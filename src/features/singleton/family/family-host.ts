@@ -113,7 +113,7 @@ export class FamilyHost<T> implements SingletonFamily {
       ...{ onError: "continue", isPrivate: true, describe: "internal" },
     });
     joinOrExit(node, FAMILY_PREFIX + family, this.#process, this.#status);
-    this.#nextReview = new Deadline(deadlines, () => this.#review());
+    this.#nextReview = new Deadline(deadlines.prompt, () => this.#review());
     this.#nextCheck = new Deadline(deadlines, () => this.#check(), ALWAYS_IDLE);
     this.#nextCheck.set(CHECK_MS);
     const reviewSoon = (): void => this.#nextReview.set(0);

@@ -47,7 +47,7 @@ export class FamilyPlanner {
     this.#settings = settings;
     this.#keys = keys;
     this.#placement = new JobPlacement({ ...settings, candidatesOf: (key) => this.#candidatesOf(key) });
-    this.#nextStep = new Deadline(context.deadlines, () => this.#step());
+    this.#nextStep = new Deadline(context.deadlines.prompt, () => this.#step());
     this.#nextRead = new Deadline(context.deadlines, () => void this.refresh().catch(() => {}));
     this.#endWatch = context.directory.watchFamily(settings.family, (key) => {
       this.#placement.touch(key, monotonicNow(context.core.clock));

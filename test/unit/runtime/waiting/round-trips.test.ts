@@ -7,6 +7,8 @@ function setUp(measuredMs: Record<string, number>) {
   const peers = new Map(Object.entries(measuredMs));
   const machine = {
     nodes: () => [...peers.keys()].map((id) => ({ id })),
+    jobMsOf: () => 0,
+    ownJobMs: () => 0,
     roundTripMs: (id: string) => peers.get(id),
   };
   return { clock, peers, roundTrips: new RoundTrips(clock, machine as never) };

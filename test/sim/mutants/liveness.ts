@@ -88,8 +88,8 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/quorum/acquisition.ts",
-        find: "Math.max(0, ...owners.map(core.jobMsOf))",
-        replace: "0",
+        find: "this.port.busyTurns.has(this.name)",
+        replace: "false",
       },
     ],
     detectedBy: [INVARIANT_SETTLES, INVARIANT_SUCCEEDS],

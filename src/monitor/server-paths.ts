@@ -85,8 +85,8 @@ export class ServerPaths {
     const { deadAfterMs } = this.#times;
     path.roundTripMs = Math.min(path.roundTripMs, witness.roundTripMs);
     if (nowMs > path.pingedAtMs + deadAfterMs) path.unansweredFromMs = undefined;
-    // A reply that is overdue although frames still arrive is queued behind them.
-    const dueMs = (path.unansweredFromMs ?? nowMs) + path.roundTripMs;
+    // A reply that is overdue although frames still arrive is queued behind them. A busy witness needs two jobs for it.
+    const dueMs = (path.unansweredFromMs ?? nowMs) + path.roundTripMs + 2 * witness.jobMs;
     if (witness.heardAtMs > Math.max(dueMs, nowMs - deadAfterMs)) this.#measured(nowMs - dueMs, nowMs);
     path.pingedAtMs = nowMs;
     path.unansweredFromMs ??= nowMs;

@@ -170,6 +170,37 @@ export const LIVENESS: readonly Mutant[] = [
     seeds: 500,
   },
   {
+    name: "busy node: it skips an arbiter during its own jobs",
+    edits: [{ file: "src/machine/node-machine.ts", find: "2 * this.ownJobMs()", replace: "0" }],
+    detectedBy: [INVARIANT_WAITS_FOR_ARBITER],
+    seeds: 500,
+  },
+  {
+    name: "busy node: its late reply is taken for a full link",
+    edits: [{ file: "src/monitor/server-paths.ts", find: " + 2 * witness.jobMs", replace: "" }],
+    detectedBy: [INVARIANT_NOTICED],
+    seeds: 500,
+  },
+  {
+    name: "busy node: its two reads of a free name take too long",
+    tier: "leases",
+    edits: [{ file: "src/lease/quorum/lookup.ts", find: "< times.lifeMs", replace: "< times.lifeMs / 2" }],
+    detectedBy: [INVARIANT_SETTLES, INVARIANT_SUCCEEDS],
+    seeds: 500,
+  },
+  {
+    name: "silent loss: a peer is suspected before it is asked",
+    edits: [
+      {
+        file: "src/monitor/limits.ts",
+        find: "PINGS_BEFORE_SUSPICION = 3",
+        replace: "PINGS_BEFORE_SUSPICION = 0",
+      },
+    ],
+    detectedBy: [INVARIANT_NOT_SUSPECTED],
+    seeds: 500,
+  },
+  {
     name: "busy node: it is skipped as an arbiter",
     edits: [{ file: "src/machine/node-machine.ts", find: "2 * this.jobMsOf(node)", replace: "0" }],
     detectedBy: [INVARIANT_WAITS_FOR_ARBITER],

@@ -2,8 +2,8 @@
 
 export const MAX_JOB_MS = 2_500;
 export const LOSS_RANGE_MS = [200, 2_000] as const;
-/** Silence reaches `suspectAfterMs` if a longer job delays one heartbeat, or if a longer loss drops two. */
-const MAX_UNSUSPECTED_MS = { job: 1_900, loss: 900 } as const;
+/** Silence reaches `suspectAfterMs` if a longer job delays one heartbeat, or if a longer loss also drops the requests for one. */
+const MAX_UNSUSPECTED_MS = { job: 1_900, loss: 1_700 } as const;
 const MAX_HEARTBEAT_MS = 1_100;
 /** The most jobs that an operation may wait for. */
 export const JOBS_PER_OPERATION = 20;

@@ -1,13 +1,21 @@
 import { RESERVATION_MS } from "../limits.ts";
 import type { QuorumCore } from "./core.ts";
 
+interface Turn {
+  readonly owner: string;
+  readonly forMs: number;
+  /** Starts the new waiters that are held back, oldest first. */
+  readonly starts: (() => void)[];
+  cancel(): void;
+}
+
 /**
  * The free names that are left to a waiter on a busy node. That node reads its notice after one job, and may ask only after the
  * next. The servers still serve it after their own reservation has ended, unless another waiter asks first.
  */
 export class BusyTurns {
   readonly #core: QuorumCore;
-  readonly #turns = new Map<string, { readonly owner: string; readonly cancel: () => void }>();
+  readonly #turns = new Map<string, Turn>();
 
   constructor(core: QuorumCore) {
     this.#core = core;
@@ -15,20 +23,40 @@ export class BusyTurns {
 
   begin(name: string, owner: string): void {
     this.end(name);
-    const cancel = this.#core.after(2 * this.#core.jobMsOf(owner) + RESERVATION_MS, () =>
-      this.#turns.delete(name),
-    );
-    this.#turns.set(name, { owner, cancel });
+    const forMs = 2 * this.#core.jobMsOf(owner) + RESERVATION_MS;
+    this.#turns.set(name, {
+      owner,
+      forMs,
+      starts: [],
+      cancel: this.#core.after(forMs, () => this.end(name)),
+    });
   }
 
   end(name: string): void {
-    this.#turns.get(name)?.cancel();
+    const turn = this.#turns.get(name);
+    if (turn === undefined) return;
+    turn.cancel();
     this.#turns.delete(name);
+    for (const start of turn.starts) start();
   }
 
   /** False as soon as the node is idle again, or may have failed. */
   has(name: string): boolean {
     const turn = this.#turns.get(name);
     return turn !== undefined && this.#core.jobMsOf(turn.owner) > 0;
+  }
+
+  /**
+   * Starts a new waiter, in order. On a busy node it waits for the turn to end, or that node would take the name back one job after
+   * each release. On an idle node it must get its ticket now, to keep its place among the waiters of other nodes.
+   */
+  admit(name: string, timeoutMs: number, start: () => void): void {
+    const turn = this.#turns.get(name);
+    if (turn !== undefined && timeoutMs > 2 * turn.forMs && this.#core.jobMsOf(this.#core.owner) > 0)
+      turn.starts.push(start);
+    else {
+      for (const earlier of turn?.starts.splice(0) ?? []) earlier();
+      start();
+    }
   }
 }

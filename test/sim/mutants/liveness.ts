@@ -114,7 +114,7 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/quorum/server-link.ts",
-        find: "sent.atMs + renewEveryMs - stalledMs",
+        find: "sent.atMs + everyMs",
         replace: "sent.atMs + renewEveryMs",
       },
     ],

@@ -88,12 +88,14 @@ export class CuttableLeases implements MemoryLeaseStore {
     // Schedule events on the node's own clock, which in a simulation may be busy, paused or killed.
     const onNodeClock = (run: () => void): void =>
       void (process?.isBusy === true ? process.read(run) : options.clock.after(0, run));
-    return this.#store.open({
+    const links = this.#store.open({
       ...options,
       onConnected: (server) => onNodeClock(() => options.onConnected(server)),
       onDisconnected: (server) => onNodeClock(() => options.onDisconnected(server)),
       onReply: (server, id, reply) => onNodeClock(() => options.onReply(server, id, reply)),
     });
+    if (process === undefined) return links;
+    return { send: (...request) => process.write(() => links.send(...request)), close: () => links.close() };
   }
 
   cut(name: string, node?: NodeId): void {

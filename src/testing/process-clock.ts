@@ -99,6 +99,12 @@ export class ProcessClock implements Clock {
     else deliver();
   }
 
+  /** Writes to a socket. After `block`, the other clocks must first reach the end of the job. */
+  write(send: () => void): void {
+    if (this.#blockedMs > 0) this.#global.after(this.#blockedMs, send);
+    else send();
+  }
+
   /** Runs the job in every turn, until the returned function is called. A job that has begun runs to its end. */
   keepBusy(job: Job): Cancel {
     this.#job = job;

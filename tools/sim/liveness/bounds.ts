@@ -59,14 +59,25 @@ export class Bounds {
     return loss !== undefined && startedAtMs <= loss.atMs + loss.forMs;
   }
 
-  mayFail(traffic: Traffic, { code }: RollcallError, startedAtMs: number, endedAtMs: number): boolean {
-    if (code !== "TIMEOUT") return false;
+  mayFail(
+    traffic: Traffic,
+    { code, message }: RollcallError,
+    startedAtMs: number,
+    endedAtMs: number,
+  ): boolean {
+    // A host tells the caller of an object that is still starting shortly before the timeout.
+    const isEarlyTimeout = code === "CALL_FAILED" && message.includes("has not started yet");
+    if (code !== "TIMEOUT" && !isEarlyTimeout) return false;
     if (CALLS.some((kind) => kind === traffic.kind) && this.mayBeLost(traffic, startedAtMs)) return true;
     // A timeout counts real time, so a default one can be too short for long jobs, or for noticing a frozen peer.
     const tookMs = Math.round(endedAtMs - startedAtMs);
     const isFrozen = this.#plan.faults.some(({ kind }) => kind === "freeze");
     const neededMs = JOBS_PER_OPERATION * this.#jobMs + (isFrozen ? DETECTION_MS.freeze + this.#lossMs : 0);
-    return traffic.timeout === "default" && tookMs >= MIN_DEFAULT_TIMEOUT_MS && tookMs <= neededMs;
+    return (
+      traffic.timeout === "default" &&
+      (isEarlyTimeout || tookMs >= MIN_DEFAULT_TIMEOUT_MS) &&
+      tookMs <= neededMs
+    );
   }
 
   #lossBetween(left: number, right: number): Loss | undefined {

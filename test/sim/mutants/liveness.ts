@@ -65,6 +65,7 @@ export const LIVENESS: readonly Mutant[] = [
         find: 'this.#machineDriver.onLateTurn(() => this.feed({ kind: "tick" }));',
         replace: "",
       },
+      { file: "src/node/effects.ts", find: "leases.renewIfDue()", replace: "{}" },
     ],
     detectedBy: [INVARIANT_KEEPS_LEASES, INVARIANT_NO_RESTART],
     seeds: 300,
@@ -172,7 +173,7 @@ export const LIVENESS: readonly Mutant[] = [
   {
     name: "busy node: it skips an arbiter during its own jobs",
     edits: [{ file: "src/machine/node-machine.ts", find: "2 * this.ownJobMs()", replace: "0" }],
-    detectedBy: [INVARIANT_WAITS_FOR_ARBITER],
+    detectedBy: ["no clash without partition or crash"],
     seeds: 500,
   },
   {

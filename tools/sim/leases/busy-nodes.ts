@@ -1,6 +1,7 @@
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
+import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
 import { LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "../checking/busy-bounds.ts";
-import { pickBusyNodes } from "../plans/busy-nodes.ts";
+import { pickBusyNodes, SLOWEST_JOB } from "../plans/busy-nodes.ts";
 import type { RandomPicker } from "../plans/random-picker.ts";
 import { type LeaseFault, type LeaseTestPlan, MAX_PLAN_MS } from "./plan.ts";
 
@@ -13,7 +14,8 @@ const AWKWARD_JOB_MS = 1_650;
 /** Adds busy nodes to the faults of a few plans, and turns a few others into `isOnlySlow` plans. */
 export function withBusyNodesOrLoss(picker: RandomPicker, original: LeaseTestPlan): LeaseTestPlan {
   const roll = picker.nextFloat();
-  if (roll >= 0.2) return original;
+  if (roll >= 0.21) return original;
+  if (roll >= 0.2) return toFreeLookupPlan(picker, original);
   if (roll < 0.08) return toOnlySlowPlan(picker, stretch(original, 10));
   const plan = stretch(original, picker.pickOneOf([1, 3, 10]));
   // Safety must also hold if the jobs are too long to keep a lease.
@@ -69,6 +71,20 @@ function toOnlySlowPlan(picker: RandomPicker, plan: LeaseTestPlan): LeaseTestPla
     ...{ isOnlySlow: true, areClocksSound: true, settings: DEFAULT_LEASE_SETTINGS, restAtMs },
     operations: [held, ...plan.operations].map((each) => ({ ...each, timeoutMs })),
     faults: [...busy, ...losses],
+  };
+}
+
+/** A node with the longest jobs looks up a free name, which takes two reads within the life of a vote. */
+function toFreeLookupPlan(picker: RandomPicker, plan: LeaseTestPlan): LeaseTestPlan {
+  const atMs = picker.integerBetween(2 * MAX_JOB_MS, 6 * MAX_JOB_MS);
+  const timeoutMs = settleMs(MAX_JOB_MS, 0);
+  const restAtMs = atMs + timeoutMs;
+  const job = { ...SLOWEST_JOB, position: picker.pickOneOf(JOB_POSITIONS) };
+  return {
+    ...plan,
+    ...{ isOnlySlow: true, areClocksSound: true, settings: DEFAULT_LEASE_SETTINGS, restAtMs },
+    operations: [{ kind: "lookup", atMs, node: 0, name: "free", timeoutMs }],
+    faults: [{ ...job, atMs: MAX_JOB_MS, forMs: restAtMs - MAX_JOB_MS, node: 0 }],
   };
 }
 

@@ -114,6 +114,26 @@ export function generateLivenessTestPlan(seed: string): LivenessTestPlan {
       jobMs: first.jobMs > 1_500 ? MAX_JOB_MS : first.jobMs,
       callers: variant.integerBetween(1, 3),
     };
+  // Rivals on two idle nodes, whose polls must leave the lock alone for two long jobs. Jobs in a handler have no fixed position.
+  if (
+    first?.kind === "busy" &&
+    faults.length === 1 &&
+    first.node !== PEER &&
+    faults[0] === first &&
+    first.position === "beforeEndOfTurn" &&
+    first.jobMs > 2_000
+  )
+    operations.push({
+      ...generateTraffic(variant, first, maxDelayMs),
+      ...{
+        kind: "contendedLock",
+        node: first.node,
+        to: otherNode(variant, first.node),
+        count: 4,
+        rivals: 2,
+        timeout: "none",
+      },
+    });
   return {
     format: 1,
     workload: LIVENESS_WORKLOAD,

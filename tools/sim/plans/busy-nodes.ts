@@ -9,6 +9,9 @@ import type { RandomPicker } from "./random-picker.ts";
 /** By this time, the nodes know each other. */
 const FIRST_FAULT_AT_MS = 3_000;
 
+/** The slowest node: what it sends in reply to a frame waits for another job. */
+export const SLOWEST_JOB = { kind: "busy", jobMs: MAX_JOB_MS, position: "beforeEndOfTurn" } as const;
+
 /** Picks one or two nodes and their jobs. Long jobs are the hard case, so they get more weight. */
 export function pickBusyNodes(picker: RandomPicker, nodes: number, maxJobMs: number) {
   const first = picker.integerBetween(0, nodes - 1);
@@ -24,11 +27,14 @@ export function pickBusyNodes(picker: RandomPicker, nodes: number, maxJobMs: num
 /** Adds busy nodes to the faults of a few plans, and turns a few others into `isOnlySlow` plans. */
 export function withBusyNodesOrLoss(picker: RandomPicker, plan: TestPlan): TestPlan {
   const roll = picker.nextFloat();
-  if (roll >= 0.19 || plan.faults.some(({ kind }) => kind === "successor")) return plan;
+  if (roll >= 0.22 || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   // Only these plans show the rare mistakes in the handover of an arbiter.
   if (planLosesNoMessages(plan) && plan.faults.some(({ kind }) => kind === "depart")) return plan;
   if (roll < 0.015) return toLongJobsPlan(picker, plan);
   if (roll < 0.11) return toOnlySlowPlan(picker, plan);
+  if (roll >= 0.21) return toQuietLossPlan(picker, plan);
+  if (roll >= 0.2) return toBusyWitnessPlan(picker, plan);
+  if (roll >= 0.19) return toBusyClaimerPlan(picker, plan);
   if (roll >= 0.16) return toDetectionPlan(picker, plan);
   const busy = pickBusyNodes(picker, plan.nodes, MAX_JOB_MS).map((job) => {
     const atMs = picker.integerBetween(400, plan.restAtMs >> 1);
@@ -102,4 +108,50 @@ function toDetectionPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
     operations: [],
     faults,
   };
+}
+
+/** A busy node and an idle one want the same names. If the busy one skips an arbiter, both get the name. */
+function toBusyClaimerPlan(picker: RandomPicker, { patienceMs: _, ...plan }: TestPlan): TestPlan {
+  const spanMs = 10 * MAX_JOB_MS;
+  const operations = Array.from({ length: 40 }, (_, index) => {
+    const fromMs = FIRST_FAULT_AT_MS + picker.integerBetween(2 * MAX_JOB_MS, spanMs - 3 * MAX_JOB_MS);
+    return [fromMs, fromMs + picker.integerBetween(0, 3 * MAX_JOB_MS)].map(
+      (atMs, node) =>
+        ({ kind: "register", atMs, node, name: `both ${index}`, owner: node, process: 0 }) as const,
+    );
+  });
+  const forMs = spanMs + settleMs(MAX_JOB_MS, 0);
+  return {
+    ...plan,
+    isOnlySlow: true,
+    restAtMs: FIRST_FAULT_AT_MS + forMs,
+    operations: operations.flat().sort(compareByTime),
+    faults: [{ ...SLOWEST_JOB, atMs: FIRST_FAULT_AT_MS, forMs, node: 0 }],
+  };
+}
+
+/** Each node has its own bus server. One freezes, and the only witness for the links between servers is busy. */
+function toBusyWitnessPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
+  const forMs = settleMs(MAX_JOB_MS, 0);
+  const atMs = FIRST_FAULT_AT_MS + picker.integerBetween(5_000, 15_000);
+  const faults: PlannedFault[] = [
+    { ...SLOWEST_JOB, atMs: FIRST_FAULT_AT_MS, forMs, node: 0 },
+    { kind: "pause", atMs, forMs: detectionMs("freeze", MAX_JOB_MS, 0) + 1, node: 2 },
+  ];
+  const restAtMs = FIRST_FAULT_AT_MS + forMs;
+  return { ...plan, isOnlySlow: true, nodes: 3, busServers: 3, restAtMs, operations: [], faults };
+}
+
+/** Losses that can drop two heartbeats in a row. No other traffic shows that the sender is alive. */
+function toQuietLossPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
+  const [count, everyMs] = [10, 6_000];
+  const forMs = picker.integerBetween(1_300, 1_700);
+  const faults = Array.from({ length: count }, (_, index): PlannedFault => {
+    const atMs = FIRST_FAULT_AT_MS + index * everyMs + picker.integerBetween(0, 1_000);
+    return { kind: "deaf", atMs, forMs, from: 0, to: 1 };
+  });
+  const restAtMs = FIRST_FAULT_AT_MS + count * everyMs;
+  // With rarer probes, there may be none between the end of a loss and the suspicion.
+  const probeEveryMs = Math.min(plan.probeEveryMs, 250);
+  return { ...plan, isOnlySlow: true, probeEveryMs, restAtMs, operations: [], faults };
 }

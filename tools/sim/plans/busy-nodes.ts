@@ -6,6 +6,9 @@ import type { PlannedFault } from "./plan-faults.ts";
 import { planLosesNoMessages } from "./plan-predicates.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
+/** With rarer probes, there may be none between the end of a loss and the suspicion. */
+const MAX_PROBE_EVERY_MS = 250;
+
 /** By this time, the nodes know each other. */
 const FIRST_FAULT_AT_MS = 3_000;
 
@@ -76,7 +79,14 @@ function toOnlySlowPlan(picker: RandomPicker, { patienceMs: _, ...plan }: TestPl
   const frozen = { kind: "pause", ...gone, forMs: detectionMs("freeze", jobMs, lossMs) + 1 } as const;
   const joins = { kind: "restart", atMs: gone.atMs, node: nodes } as const;
   faults.push(...picker.pickOneOf<PlannedFault[]>([[], [], [joins], [{ kind: "crash", ...gone }], [frozen]]));
-  return { ...plan, isOnlySlow: true, restAtMs, operations, faults };
+  return {
+    ...plan,
+    isOnlySlow: true,
+    probeEveryMs: lossMs > 0 ? Math.min(plan.probeEveryMs, MAX_PROBE_EVERY_MS) : plan.probeEveryMs,
+    restAtMs,
+    operations,
+    faults,
+  };
 }
 
 /** A new node joins one whose jobs need a raised `deadAfterMs`. */
@@ -151,7 +161,6 @@ function toQuietLossPlan(picker: RandomPicker, plan: TestPlan): TestPlan {
     return { kind: "deaf", atMs, forMs, from: 0, to: 1 };
   });
   const restAtMs = FIRST_FAULT_AT_MS + count * everyMs;
-  // With rarer probes, there may be none between the end of a loss and the suspicion.
-  const probeEveryMs = Math.min(plan.probeEveryMs, 250);
+  const probeEveryMs = Math.min(plan.probeEveryMs, MAX_PROBE_EVERY_MS);
   return { ...plan, isOnlySlow: true, probeEveryMs, restAtMs, operations: [], faults };
 }

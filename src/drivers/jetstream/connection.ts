@@ -12,7 +12,14 @@ import { followStatuses, readPermission } from "../../clients/nats/client.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { type Cancel, type Clock, monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
-import { type JetstreamFailure, NO_RESPONDERS, readAcknowledgement, refusalOf, remedyFor } from "./errors.ts";
+import {
+  isFull,
+  type JetstreamFailure,
+  NO_RESPONDERS,
+  readAcknowledgement,
+  refusalOf,
+  remedyFor,
+} from "./errors.ts";
 import { GapHandler, type GapResult } from "./gap-handler.ts";
 import { CLOSE_TIMEOUT_MS, HEARTBEAT_MS, MAX_BUFFERED } from "./limits.ts";
 import type { LogMessage } from "./log-reader.ts";
@@ -153,6 +160,20 @@ export class JetstreamConnection {
     const warning = warnOfVersion(this.#client.info?.version ?? "", plan.replicas);
     if (greeting.kind === "refused" || warning === undefined) return greeting;
     return { ...greeting, warnings: [...greeting.warnings, warning] };
+  }
+
+  /**
+   * Tells a log that has lost message `at` from a copy that lags. A server that is cut off reports its own copy, and may even
+   * claim to lead, but only a majority can acknowledge a write. So this appends an empty message, which all readers skip.
+   */
+  async confirmLoss(at: number): Promise<boolean> {
+    const answer = await this.#client
+      .request(`rollcall-lease.${this.#settings.bucket}.part`)
+      .catch(() => undefined);
+    if (answer === undefined) return false;
+    const refusal = readAcknowledgement(answer.string());
+    // A full stream accepts nothing until a node has read it and made room.
+    return refusal === undefined ? answer.json<{ seq: number }>().seq <= at : isFull(refusal);
   }
 
   /** Starts consuming the log at sequence number `first`, for as long as the connection lasts. */

@@ -15,7 +15,10 @@ export const ENTRIES_PER_URGENT_SNAPSHOT = 64;
  */
 export const BYTES_PER_SNAPSHOT = 16_777_216;
 
-/** If the stream has a size limit, the entries between two snapshots take at most that limit divided by this number. */
+/** Entries stay in the log for `ttlMs`, so that a node can resume after a break, unless the log exceeds this many bytes. */
+export const MAX_RETAINED_BYTES = 16_777_216;
+
+/** If the stream has a size limit, the retained entries, and those between two snapshots, take at most that limit divided by this number. */
 export const SNAPSHOTS_PER_STREAM = 8;
 
 /** Maximum number of entries buffered until the snapshot that they follow has been read. */

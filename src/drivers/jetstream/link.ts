@@ -211,11 +211,18 @@ export class JetstreamLink {
       return;
     }
     this.#streamSite = "here";
+    const { first_seq, last_seq } = greeting.info.state;
+    const readUpTo = this.#reader?.last.at ?? 0;
+    if (last_seq < readUpTo) {
+      const isLost = await connection.confirmLoss(readUpTo);
+      if (this.#session !== session) return;
+      if (!isLost) throw new Error(`${server.address.label} has an outdated copy of the log`);
+      this.#onLogLost();
+    }
     this.#handlers.onConnecting();
     for (const warning of greeting.warnings) this.#warnings.warn(warning);
-    const { first_seq, last_seq } = greeting.info.state;
     session.catchUpTo = lastReadableSequence(greeting.info.state);
-    const from = this.#firstToRead(session, first_seq, last_seq);
+    const from = this.#firstToRead(session, first_seq);
     const { max_bytes } = greeting.info.config;
     if (this.#reader !== undefined)
       this.#reader.maxStreamBytes = max_bytes > 0 ? max_bytes : Number.POSITIVE_INFINITY;
@@ -224,10 +231,8 @@ export class JetstreamLink {
   }
 
   /** Returns the sequence number to read from: where the previous connection stopped, if the stream still has that position. */
-  #firstToRead(session: ConnectionState, first: number, end: number): number {
+  #firstToRead(session: ConnectionState, first: number): number {
     const last = this.#reader?.last;
-    const isShorter = last !== undefined && last.at > end;
-    if (isShorter) this.#onLogLost();
     const reader = this.#reader;
     if (
       reader !== undefined &&
@@ -239,10 +244,12 @@ export class JetstreamLink {
       session.lastRead = first <= last.at ? last : undefined;
       return Math.max(first, last.at);
     }
+    if (reader?.hasFullState && first > reader.last.at + 1)
+      this.#warnings.onTruncated(reader.maxRetainedBytes);
     if (reader !== undefined) this.#losses.rememberHighest(reader);
     this.#resets.recordReset();
     this.#replica = this.#makeReplica();
-    this.#reader = new LogReader(this.#replica, Math.max(1, first));
+    this.#reader = new LogReader(this.#replica, Math.max(1, first), this.#settings.jetstream.lease.ttlMs);
     return Math.max(1, first);
   }
 
@@ -266,6 +273,8 @@ export class JetstreamLink {
     if (this.#session !== session || reader === undefined) return;
     const { lastRead } = session;
     if (lastRead !== undefined) {
+      // A consumer on a server that is still catching up starts at the end of that server's copy.
+      if (message.at < lastRead.at) return;
       session.lastRead = undefined;
       if (message.at !== lastRead.at) {
         // The message was deleted or is missing from this copy, so the replica's state can no longer be verified.
@@ -281,6 +290,7 @@ export class JetstreamLink {
     }
     const result = reader.take(message);
     if (result.kind === "gap") {
+      if (reader.hasFullState) this.#warnings.onTruncated(reader.maxRetainedBytes);
       this.#discardReader();
       session.connection?.fail("entries were deleted before they were read");
       return;

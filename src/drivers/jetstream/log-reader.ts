@@ -8,6 +8,7 @@ import {
   ENTRIES_PER_SNAPSHOT,
   ENTRIES_PER_URGENT_SNAPSHOT,
   MAX_BUFFERED,
+  MAX_RETAINED_BYTES,
   SNAPSHOTS_PER_STREAM,
 } from "./limits.ts";
 import { MarkHistory } from "./mark-history.ts";
@@ -27,8 +28,8 @@ export type ReadResult =
   /** A `lost` note has reset the state. Nothing read earlier counts any more. */
   | { readonly kind: "restarted" }
   /**
-   * The log has a new complete snapshot. `at` is the last entry covered by the previous snapshot, and everything before it can be
-   * deleted. Later entries stay, so that slightly lagging readers can continue from their position.
+   * The log has a new complete snapshot. `at` is the last entry covered by an earlier snapshot, and everything before it can be
+   * deleted. Later entries stay, so that lagging readers can continue from their position.
    */
   | { readonly kind: "snapshot"; readonly at: number }
   /** There is nothing to act on, or nothing usable yet. */
@@ -56,6 +57,9 @@ export class LogReader {
   readonly #snapshots = new SnapshotAssembler();
   /** The stream's size limit in bytes. */
   maxStreamBytes = Number.POSITIVE_INFINITY;
+  readonly #retainMs: number;
+  /** The snapshots that the log is yet to be truncated to, oldest first. `bytes` is the size of the log since the one before. */
+  readonly #retained: (LogPosition & { readonly bytes: number })[] = [];
   readonly #first: number;
   /** The sequence number from which the log has been read without a gap. */
   #contiguousFrom: number;
@@ -75,8 +79,12 @@ export class LogReader {
   #highestToken = 0;
   #highestEpoch = 0;
 
-  /** @param first the sequence number of the stream's first message, or of its next one if it is empty */
-  constructor(replica: LeaseReplica, first: number) {
+  /**
+   * @param first the sequence number of the stream's first message, or of its next one if it is empty
+   * @param retainMs how long entries stay in the log after a snapshot has covered them
+   */
+  constructor(replica: LeaseReplica, first: number, retainMs = 0) {
+    this.#retainMs = retainMs;
     this.#replica = replica;
     this.#first = first;
     this.#contiguousFrom = first;
@@ -122,6 +130,10 @@ export class LogReader {
   /** The last sequence number covered by a snapshot in the log, or 0 if there is no snapshot. */
   get snapshotAt(): number {
     return this.#snapshotAt;
+  }
+
+  get maxRetainedBytes(): number {
+    return Math.min(MAX_RETAINED_BYTES, Math.floor(this.maxStreamBytes / SNAPSHOTS_PER_STREAM));
   }
 
   /** True if the author of the last entry should write the next snapshot. All readers compute the same answer. */
@@ -245,9 +257,21 @@ export class LogReader {
     // A snapshot from before a `lost` note is valid, but a reader could not start from it once that note is deleted, so ignore
     // it.
     if (!this.#compare(snapshot.mark)) return { kind: "none" };
-    const before = this.#snapshotAt;
+    const maxBytes = this.#holeSnapshots > 0 ? 0 : this.maxRetainedBytes;
     this.#recordSnapshot(snapshot);
-    return before === 0 ? { kind: "none" } : { kind: "snapshot", at: before };
+    return this.#release(maxBytes);
+  }
+
+  /** Finds the latest snapshot before the newest whose entries are old enough to delete, or exceed `maxBytes`. */
+  #release(maxBytes: number): ReadResult {
+    let bytes = 0;
+    const index = this.#retained.findLastIndex((each) => {
+      bytes += each.bytes;
+      const isOld = this.#lastWrittenMs - each.writtenMs >= this.#retainMs;
+      return each !== this.#retained.at(-1) && (isOld || bytes > maxBytes);
+    });
+    const released = this.#retained.splice(0, index + 1).at(-1);
+    return released === undefined ? { kind: "none" } : { kind: "snapshot", at: released.at };
   }
 
   #loadSnapshot(snapshot: WholeSnapshot): ReadResult {
@@ -263,6 +287,7 @@ export class LogReader {
   }
 
   #recordSnapshot({ at, bytes }: WholeSnapshot): void {
+    this.#retained.push({ at, writtenMs: this.#lastWrittenMs, bytes: this.#entryBytes + bytes });
     this.#snapshotAt = at;
     this.#snapshotBytes = bytes;
     this.#entryBytes = 0;

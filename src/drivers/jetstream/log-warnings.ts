@@ -35,6 +35,13 @@ export class LogWarnings {
     this.#refusedSinceMs = undefined;
   }
 
+  /** Called when entries that this node needs in order to resume have been deleted. */
+  onTruncated(maxBytes: number): void {
+    this.warn(
+      `The lease log was truncated before this node had read it, so the node gives up any strict names that it holds. Entries stay for ttlMs, but only up to ${maxBytes} bytes. If the node was away for less than ttlMs, send fewer requests for strict names, raise max_bytes of the stream ${this.#plan.stream} if it is set, and upgrade any nodes of Rollcall 0.7.0 or earlier.`,
+    );
+  }
+
   /** Called when the stream has rejected a part of a snapshot. */
   onPartRefused(refusal: JetstreamFailure): void {
     if (!this.#refusals.allows("part", this.#clock.now().monotonicMs)) return;

@@ -264,7 +264,7 @@ test.concurrent("a holder loses its strict name with the stream, and can registe
 
 test.concurrent("a node that starts after the JetStream lease stream was compacted still learns all leases", async () => {
   const cluster = await threeServers();
-  const options = { ...everywhere(cluster), ttlMs: 60_000 };
+  const options = { ...everywhere(cluster), ttlMs: 60_000, maxBytes: 1_000_000 };
   const a = await member(options, "a");
   const token = await a.take("x", { proposal: 5_000 });
   await Promise.all(Array.from({ length: 4 * ENTRIES_PER_SNAPSHOT }, () => a.renew()));
@@ -284,7 +284,7 @@ test.concurrent("a node that starts after the JetStream lease stream was compact
 test.concurrent("a reconnecting node loses its leases if JetStream compacted log entries it had not read", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
-  const options = { ttlMs: 600_000, replicas: 1 } as const;
+  const options = { ttlMs: 600_000, replicas: 1, maxBytes: 1_000_000 } as const;
   const a = await member({ ...options, servers: `nats://127.0.0.1:${proxy.port}` }, "a");
   const b = await member({ ...options, servers: server.url }, "b");
   const token = await a.take("x");

@@ -136,6 +136,7 @@ describe("an inconsistent lease log", () => {
 
 test("a node that falls behind the lease log's compaction restarts from a snapshot", async () => {
   await using stream = new ScriptedStream();
+  stream.maxBytes = 800_000;
   const slow = await holder(stream);
   const busy = await stream.connect("b");
   slow.client.isStalled = true;
@@ -147,6 +148,7 @@ test("a node that falls behind the lease log's compaction restarts from a snapsh
   slow.client.isStalled = false;
   await stream.run(3 * REDIAL_MS.first);
   expect(slow.calls).toEqual(RECONNECTED);
+  expect(slow.warnings).toEqual([expect.stringContaining("only up to 100000 bytes")]);
   expect(await slow.ask(READ)).toMatchObject({ items: [{ vote: { token: TOKEN } }] });
   expect(await slow.renew()).toBe("noSession");
 });

@@ -31,6 +31,11 @@ export class ScriptedStream implements AsyncDisposable {
   /** Sequence numbers that the stream reports as deleted. */
   readonly deleted: number[] = [];
   last = 0;
+  /** How many messages the server that reports the stream's state is behind. */
+  lag = 0;
+  /** True while writes reach no majority. */
+  isCutOff = false;
+  maxBytes = -1;
   version = "2.11.0";
   /** The fields between `$JS.ACK` and the sequence numbers in a delivery's reply subject. */
   replyPrefix = "stream.consumer.1";
@@ -147,7 +152,14 @@ class ScriptedClient {
 
   publish(subject: string, data?: Uint8Array): void {
     this.published.push(subject);
-    if (data !== undefined) this.#stream.store(subject, data);
+    if (data !== undefined && !this.#stream.isCutOff) this.#stream.store(subject, data);
+  }
+
+  async request(subject: string) {
+    if (this.#stream.isCutOff) throw new Error("TIMEOUT");
+    this.publish(subject, new Uint8Array());
+    const answer = { seq: this.#stream.last };
+    return { string: () => JSON.stringify(answer), json: () => answer };
   }
 
   async jetstreamManager() {
@@ -157,10 +169,14 @@ class ScriptedClient {
       num_replicas: 3,
       retention: "limits",
       discard: "new",
+      max_bytes: stream.maxBytes,
     };
     const info = async () => {
       const first = stream.messages[0]?.at ?? stream.last + 1;
-      return { config, state: { first_seq: first, last_seq: stream.last, deleted: [...stream.deleted] } };
+      return {
+        config,
+        state: { first_seq: first, last_seq: stream.last - stream.lag, deleted: [...stream.deleted] },
+      };
     };
     const purge = async (_name: string, { seq }: { seq: number }) => {
       const before = stream.messages.length;

@@ -30,7 +30,7 @@ type ClientOptions = Pick<ConnectionOptions, "name" | "pingInterval" | "maxPingO
 /** Resolves as soon as any server behind the address sends its greeting. */
 export function probeServer(
   address: ServerAddress,
-  resolver: HostResolver,
+  resolver: Pick<HostResolver, "find">,
   options: Omit<RaceOptions<never>, "repeat"> & { readonly timeoutMs: number },
 ): Promise<GreetedServer & { readonly info: object }> {
   const probe = async (_address: ServerAddress, outer: Attempt) => {

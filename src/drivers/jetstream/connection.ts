@@ -15,6 +15,7 @@ import { connectTo, type GreetedServer } from "./connect.ts";
 import {
   isFull,
   type JetstreamFailure,
+  NO_ANSWER,
   NO_RESPONDERS,
   readAcknowledgement,
   refusalOf,
@@ -33,7 +34,7 @@ import {
   warnOfVersion,
 } from "./stream.ts";
 import { countStreams } from "./stream-probe.ts";
-import { listenedNow, withTimeout } from "./timeouts.ts";
+import { listenedNow, withRepeats, withTimeout } from "./timeouts.ts";
 
 export interface ConnectionSettings {
   readonly nats: NatsSettings;
@@ -82,6 +83,8 @@ export class JetstreamConnection {
   readonly #gaps = new GapHandler();
   #manager: JetStreamManager | undefined;
   #lastMessageMs: number;
+  /** When the first message was published since the stream last delivered or rejected one. */
+  #waitingSinceMs: number | undefined;
   #lastDelivered = 0;
   #maxStoredBytes = Number.POSITIVE_INFINITY;
   #acceptsEntries = true;
@@ -123,8 +126,12 @@ export class JetstreamConnection {
     );
     // Every call of the JetStream API goes through this method.
     const request = client.request.bind(client);
-    client.request = (subject, data, options) =>
-      withTimeout(settings.clock, silentMs, (timeout) => request(subject, data, { ...options, timeout }));
+    client.request = (subject, data, options) => {
+      const ask = () =>
+        withTimeout(settings.clock, silentMs, (timeout) => request(subject, data, { ...options, timeout }));
+      // During an election, no server answers for the stream.
+      return subject.includes(".STREAM.INFO.") ? withRepeats(settings.clock, ask) : ask();
+    };
     return new JetstreamConnection(client, settings, handlers);
   }
 
@@ -181,10 +188,8 @@ export class JetstreamConnection {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
     this.#mayFork = warnOfVersion(this.#client.info?.version ?? "", config.num_replicas) !== undefined;
     if (config.max_msg_size > 0) this.#maxStoredBytes = config.max_msg_size;
-    this.#client.subscribe(`${inbox}.log`, { callback: (_error, message) => this.#deliver(message) });
     this.#client.subscribe(`${inbox}.ack.*`, { callback: (_error, message) => this.#onPublishAck(message) });
     const consumer = {
-      deliver_subject: `${inbox}.log`,
       deliver_policy: DeliverPolicy.StartSequence,
       opt_start_seq: Math.max(1, first),
       ack_policy: AckPolicy.None,
@@ -196,8 +201,20 @@ export class JetstreamConnection {
       mem_storage: true,
       num_replicas: 1,
     };
+    // NATS may place a consumer on a server that is down. The first consumer to deliver is used, and the others expire.
+    let chosen: number | undefined;
     try {
-      await this.#manager?.consumers.add(config.name, consumer);
+      await withRepeats(this.#settings.clock, async (attempt) => {
+        const subject = `${inbox}.log${attempt || ""}`;
+        const subscription = this.#client.subscribe(subject, {
+          callback: (_error, message) => {
+            chosen ??= attempt;
+            if (chosen === attempt) this.#deliver(message);
+            else subscription.unsubscribe();
+          },
+        });
+        await this.#manager?.consumers.add(config.name, { ...consumer, deliver_subject: subject });
+      });
     } catch (error) {
       const refusal = refusalOf(error);
       throw new Error(`${refusal.description}. ${remedyFor(refusal, plan)}.`);
@@ -215,6 +232,7 @@ export class JetstreamConnection {
     if (this.#hasEnded || this.#client.isClosed()) return;
     try {
       this.#client.publish(`rollcall-lease.${bucket}.${kind}`, data, { reply: `${inbox}.ack.${id}` });
+      this.#waitingSinceMs ??= listenedNow(this.#settings.clock);
     } catch (error) {
       // For example, the message is too large. Report it asynchronously, because the caller is still sending.
       this.#settings.clock.endOfTurn(() => {
@@ -283,6 +301,7 @@ export class JetstreamConnection {
       return;
     }
     this.#lastDelivered = delivery.delivered;
+    this.#waitingSinceMs = undefined;
     const kind = message.subject.endsWith(".part") ? "part" : "entry";
     const { at, writtenMs } = delivery;
     this.#deliverReady(this.#gaps.take({ kind, data: message.data, at, writtenMs }));
@@ -315,6 +334,13 @@ export class JetstreamConnection {
     const last = message.headers?.get("Nats-Last-Consumer");
     if (last !== undefined && last !== "" && Number(last) !== this.#lastDelivered) {
       this.fail("the end of the log was lost in transit");
+    } else if (
+      this.#lastMessageMs - (this.#waitingSinceMs ?? this.#lastMessageMs) >
+      this.#settings.silentMs
+    ) {
+      // A server that is cut off from the others still sends heartbeats.
+      this.#handlers.onRefused(0, NO_ANSWER);
+      this.fail("the log does not advance on this server");
     }
   }
 
@@ -325,6 +351,7 @@ export class JetstreamConnection {
       message.headers?.code === NO_RESPONDERS
         ? { description: "the stream has no leader", code: NO_RESPONDERS }
         : readAcknowledgement(Buffer.from(message.data).toString());
+    if (refusal !== undefined && refusal.code !== NO_RESPONDERS) this.#waitingSinceMs = undefined;
     if (id !== PART_ID) this.#acceptsEntries = refusal === undefined;
     if (refusal !== undefined) this.#onRefused(id, refusal);
   }

@@ -16,7 +16,7 @@ export const ENTRIES_PER_URGENT_SNAPSHOT = 64;
 export const BYTES_PER_SNAPSHOT = 16_777_216;
 
 /** Entries stay in the log for `ttlMs`, so that a node can resume after a break, unless the log exceeds this many bytes. */
-export const MAX_RETAINED_BYTES = 16_777_216;
+export const MAX_RETAINED_BYTES = 8_388_608;
 
 /** If the stream has a size limit, the retained entries, and those between two snapshots, take at most that limit divided by this number. */
 export const SNAPSHOTS_PER_STREAM = 8;
@@ -62,6 +62,9 @@ export const HEARTBEAT_MS = 500;
  * log for that long is dropped: the consumer's server may have stopped, for example. The minimum is three heartbeats.
  */
 export const SILENCE_TIMEOUT_MS = { min: 1_500, max: 5_000 } as const;
+
+/** How long a request to JetStream may go unanswered before it is sent again, in milliseconds, if that is harmless. */
+export const REPEAT_REQUEST_MS = 750;
 
 /** The timeout that package `nats` gets, in milliseconds. It counts the node's own stalls, so it only cleans up after ours. */
 export const PACKAGE_TIMEOUT_MS = 300_000;

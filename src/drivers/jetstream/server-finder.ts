@@ -15,6 +15,7 @@ export class ServerFinder {
   readonly #resolver: HostResolver;
   /** Oldest failure first. Such a server may send a greeting but reject the login, or be partitioned from the others. */
   readonly #failed = new Set<ServerAddress>();
+  #failures = 0;
   #search = new AbortController();
 
   constructor(nats: NatsSettings, clock: Clock, random: Random) {
@@ -28,6 +29,7 @@ export class ServerFinder {
   failed(address: ServerAddress | undefined, wasConnected: boolean): void {
     if (address === undefined || wasConnected) this.#failed.clear();
     if (address === undefined) return;
+    this.#failures += 1;
     this.#failed.delete(address);
     this.#failed.add(address);
   }
@@ -43,7 +45,7 @@ export class ServerFinder {
     if (only === undefined) throw new Error("no server is configured");
     if (isHandshakeFirst(tls)) {
       const address = servers[Math.floor(fraction(this.#random) * servers.length)] ?? only;
-      return { address, info: undefined, hosts: await this.#resolver.find(address.host) };
+      return { address, info: undefined, hosts: await this.#hostsOf(address.host) };
     }
     this.#search.abort();
     const search = new AbortController();
@@ -54,7 +56,7 @@ export class ServerFinder {
       let left = servers.length;
       for (const address of servers) {
         const options = { timeoutMs, clock: this.#clock, signal: search.signal, willRetry: !isStart };
-        void probeServer(address, this.#resolver, options)
+        void probeServer(address, { find: (host) => this.#hostsOf(host) }, options)
           .then(
             (server) => (this.#failed.has(address) ? fallbacks.set(address, server) : resolve(server)),
             (error: unknown) => failures.push(`${address.label} (${messageOf(error)})`),
@@ -68,5 +70,12 @@ export class ServerFinder {
     search.abort();
     if (found === undefined) throw new Error(`no server answers: ${failures.join(", ")}`);
     return found;
+  }
+
+  /** One name may stand for several servers, so each failure puts another of its IP addresses first. */
+  async #hostsOf(name: string): Promise<readonly string[]> {
+    const hosts = await this.#resolver.find(name);
+    const first = this.#failures % hosts.length;
+    return [...hosts.slice(first), ...hosts.slice(0, first)];
   }
 }

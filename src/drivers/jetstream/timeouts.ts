@@ -1,7 +1,7 @@
 import { ErrorCode, NatsError } from "nats";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
 import { type Cancel, type Clock, monotonicNow, withStalls } from "../../kernel/time/clock.ts";
-import { HEARTBEAT_MS, PACKAGE_TIMEOUT_MS } from "./limits.ts";
+import { HEARTBEAT_MS, PACKAGE_TIMEOUT_MS, REPEAT_REQUEST_MS } from "./limits.ts";
 
 /** Runs an operation of package `nats`, and fails with the package's timeout error after `ms` of listening time. */
 export function withTimeout<T>(clock: Clock, ms: number, run: (timeout: number) => Promise<T>): Promise<T> {
@@ -10,6 +10,18 @@ export function withTimeout<T>(clock: Clock, ms: number, run: (timeout: number) 
     const cancel = afterActiveTime(clock, ms, () => reject(NatsError.errorForCode(ErrorCode.Timeout)));
     work.finally(cancel).then(resolve, reject);
   });
+}
+
+/** Repeats a request that JetStream may drop silently, until any attempt succeeds or the first one fails. */
+export function withRepeats<T>(clock: Clock, run: (attempt: number) => Promise<T>): Promise<T> {
+  let cancel: Cancel;
+  return new Promise<T>((resolve, reject) => {
+    const begin = (attempt: number): void => {
+      cancel = afterActiveTime(clock, REPEAT_REQUEST_MS, () => begin(attempt + 1));
+      run(attempt).then(resolve, attempt === 0 ? reject : () => undefined);
+    };
+    begin(0);
+  }).finally(() => cancel());
 }
 
 /** Returns a clock whose listening time stands still while its timer is overdue. Unlike the node's, it works during `startNode`. */

@@ -5,6 +5,7 @@ import {
   ENTRIES_PER_SNAPSHOT,
   REDIAL_MS,
   REFUSAL_BACKOFF_MS,
+  REPEAT_REQUEST_MS,
 } from "../../../../src/drivers/jetstream/limits.ts";
 import { ScriptedStream, SILENCE_MS, StreamNode, TTL_MS } from "./scripted-stream.ts";
 
@@ -76,6 +77,63 @@ describe("a failing connection", () => {
     await stream.run(1.5 * CATCH_UP_TIMEOUT_MS);
     expect([node.calls, node.warnings]).toEqual([[], [expect.stringContaining("took too long")]]);
   });
+});
+
+describe("one faulty server", () => {
+  test.each<[string, Partial<ScriptedStream>]>([
+    ["is cut off and reports a shorter log", { lag: 1, isCutOff: true }],
+    ["reports a shorter log although writes succeed", { lag: 1 }],
+    ["starts the consumer before the requested entry", { consumerLag: 1 }],
+  ])("a lease session survives reconnecting through a NATS server that %s", async (_how, fault) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    Object.assign(stream, fault);
+    await reconnect(stream, node);
+    Object.assign(stream, { lag: 0, isCutOff: false });
+    await stream.run(REDIAL_MS.last);
+    expect(await node.renew()).toBe("kept");
+  });
+
+  test("a node asks for another consumer if NATS places one on a server that is down", async () => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    stream.deadConsumers = 2;
+    await reconnect(stream, node);
+    await stream.run(2 * REPEAT_REQUEST_MS);
+    expect([await node.renew(), stream.clients.length]).toEqual(["kept", 2]);
+  });
+
+  test.each<[string, (node: StreamNode, id: number) => void, string[]]>([
+    ["leaves a NATS server that sends only heartbeats", () => undefined, RECONNECTED],
+    [
+      "leaves a NATS server that finds no leader",
+      ({ client }, id) => client.refuse(id, NO_RESPONDERS),
+      RECONNECTED,
+    ],
+    ["stays on a NATS server that is full", ({ client }, id) => client.refuse(id), ["connected"]],
+  ])("a node %s", async (_how, answer, calls) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    stream.isCutOff = true;
+    answer(node, node.send(STATUS));
+    await stream.run(1.5 * SILENCE_MS);
+    expect(node.calls).toEqual(calls);
+  });
+});
+
+test("entries of a busy lease log stay for ttlMs, and are deleted afterwards", async () => {
+  await using stream = new ScriptedStream();
+  const node = await stream.connect("a");
+  const firstAfterBurst = async () => {
+    for (let count = 0; count < 1.5 * ENTRIES_PER_SNAPSHOT; count += 1) {
+      node.send(STATUS);
+      if (count % 32 === 0) await stream.flow();
+    }
+    return stream.messages[0]?.at;
+  };
+  expect(await firstAfterBurst()).toBe(1);
+  await stream.run(TTL_MS);
+  expect(await firstAfterBurst()).toBeGreaterThan(ENTRIES_PER_SNAPSHOT);
 });
 
 describe("an inconsistent lease log", () => {

@@ -70,9 +70,11 @@ test("the lease log is compacted when its JetStream stream is full", async () =>
 test("a warning is logged when JetStream does not answer writes to the lease log", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
-  node.client.publish = () => undefined;
-  node.send({ kind: "status" });
-  await stream.run(SILENCE_MS + REFUSAL_GRACE_MS.leaderless + 1_000);
+  stream.isCutOff = true;
+  for (let ms = 0; ms < 2 * SILENCE_MS + REFUSAL_GRACE_MS.leaderless + 1_000; ms += 500) {
+    node.send({ kind: "status" });
+    await stream.run(500);
+  }
   expect(node.warnings).toEqual([expect.stringContaining("JetStream does not answer")]);
 });
 

@@ -36,6 +36,10 @@ export class ScriptedStream implements AsyncDisposable {
   /** True while writes reach no majority. */
   isCutOff = false;
   maxBytes = -1;
+  /** How many of the next consumers are placed on a server that is down. */
+  deadConsumers = 0;
+  /** How many messages before the requested one a consumer starts. */
+  consumerLag = 0;
   version = "2.11.0";
   /** The fields between `$JS.ACK` and the sequence numbers in a delivery's reply subject. */
   replyPrefix = "stream.consumer.1";
@@ -184,8 +188,12 @@ class ScriptedClient {
       return { purged: before - stream.messages.length };
     };
     const add = async (_name: string, consumer: { deliver_subject: string; opt_start_seq: number }) => {
+      if (stream.deadConsumers > 0) {
+        stream.deadConsumers -= 1;
+        await new Promise(() => undefined);
+      }
       this.#inbox = consumer.deliver_subject;
-      this.#next = consumer.opt_start_seq;
+      this.#next = consumer.opt_start_seq - stream.consumerLag;
     };
     return { streams: { info, purge }, consumers: { add } };
   }

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { HostResolver } from "../../../../src/clients/nats/host-resolver.ts";
 import { checkJetstreamLeases } from "../../../../src/drivers/jetstream/options.ts";
 import { ServerFinder } from "../../../../src/drivers/jetstream/server-finder.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
@@ -57,6 +58,14 @@ test("the list of failed NATS servers is cleared after a successful login or whe
   expect(await choose(3, 1)).toBe(1);
   finder.failed(undefined, false);
   expect(await choose(3)).toBe(3);
+});
+
+test("after a failure, another IP address of the same host name is tried first", async () => {
+  using find = vi.spyOn(HostResolver.prototype, "find");
+  find.mockResolvedValue(["127.0.0.1", "127.0.0.2"]);
+  const { finder } = await setUp({ tls: { handshakeFirst: true } });
+  finder.failed((await finder.find()).address, true);
+  expect((await finder.find()).hosts).toEqual(["127.0.0.2", "127.0.0.1"]);
 });
 
 test("if no NATS server sends a greeting, the error names every server", async () => {

@@ -38,7 +38,8 @@ import type { LeaseSettings } from "./settings.ts";
  *    While there are waiters, a free name is reserved for the first (lowest ticket, then session, then claim) for
  *    `RESERVATION_MS` from when the server first finds it free, in `acquire` or `release`. A waiter that misses its reservation
  *    is removed, and the next gets one. A waiter that is granted the vote stays queued until it leaves, because a minority of
- *    votes must be returned and that must not cost it its position. Queues affect only fairness, so they may be lost.
+ *    votes must be returned and that must not cost it its position. Queues do not affect safety, so they may be lost.
+ *    An `attach` that another claim's vote refuses goes first in the queue, with a reservation of `ttlMs`.
  * 8. **Configuration.** The first `recover` stores the store's `configuration`. Requests with a different one are refused
  *    (`misconfigured`).
  *

@@ -72,6 +72,13 @@ export class WaiterQueue {
     }
   }
 
+  /** Puts a claim before all waiters, and reserves the name for it. */
+  putFirst(session: SessionId, claim: number, untilMs: number): void {
+    this.leave(session, claim);
+    this.#reservation = { waiter: { session, claim, ticket: 0 }, untilMs };
+    this.#insert(this.#reservation.waiter);
+  }
+
   /** Removes waiters whose session has ended. */
   dropDead(): void {
     for (const [session, claims] of this.#bySession) {
@@ -92,7 +99,7 @@ export class WaiterQueue {
     const waiter = this.#find(session, claim);
     return waiter === undefined
       ? { ticket: undefined, ahead: this.#waiters.length }
-      : { ticket: waiter.ticket, ahead: this.#indexOf(waiter) };
+      : { ticket: waiter.ticket || undefined, ahead: this.#indexOf(waiter) };
   }
 
   /** Returns the waiter that the free name is reserved for, and the time left on the reservation. */
@@ -103,7 +110,7 @@ export class WaiterQueue {
       if (waiter === undefined) return undefined;
       if (this.#reservation?.waiter !== waiter)
         this.#reservation = { waiter, untilMs: nowMs + RESERVATION_MS };
-      const leftMs = this.#reservation.untilMs - nowMs;
+      const leftMs = Math.min(this.#reservation.untilMs - nowMs, RESERVATION_MS);
       if (leftMs > 0) return { waiter, leftMs };
       this.#skipSession(waiter.session);
     }

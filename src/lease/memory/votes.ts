@@ -52,11 +52,15 @@ export function confirm(data: ServerData, session: SessionId, item: ConfirmItem)
   return { kind: "stored" };
 }
 
-/** Gives the vote to the name's current holder, unless another claim has it. */
+/** Gives the vote to the name's current holder, or reserves it for the holder if another claim has it. */
 export function attach(data: ServerData, session: SessionId, item: ConfirmItem): ConfirmResult {
   const { name, claim, token, value } = item;
   const vote = data.liveVote(name);
-  if (vote !== undefined && (vote.session !== session || vote.claim !== claim)) return { kind: "lost" };
+  if (vote !== undefined && (vote.session !== session || vote.claim !== claim)) {
+    // Rivals could keep taking the vote between the holder's attempts. Taking it from them is unsafe: this request may be late.
+    data.getOrCreateQueue(name).putFirst(session, claim, data.seenMs + data.leftMs(session));
+    return { kind: "lost" };
+  }
   data.setVote(name, { session, claim, token, value });
   return { kind: "stored" };
 }

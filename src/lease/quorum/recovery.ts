@@ -22,8 +22,8 @@ export class Recovery {
   readonly #links: readonly ServerLink[];
   /** Per server, its latest `guarded` reply, if it is in a guard period. */
   readonly #guards: (Guarded | undefined)[];
-  /** Per server, the latest guard that this node has seen, and when it first saw it. */
-  readonly #firstSeen: ({ readonly guard: string; readonly sinceMs: number } | undefined)[];
+  /** Per server, the latest guard that this node has seen, and when it ends on this node's monotonic clock. */
+  readonly #firstSeen: ({ readonly guard: string; untilMs: number } | undefined)[];
   /** Per server, when the other servers were last queried for its token floor. */
   readonly #floorQueriedMs: number[];
   /**
@@ -84,12 +84,15 @@ export class Recovery {
   }
 
   /** Returns the time left in the guard period on this node's monotonic clock, counted from when this node first saw it. */
-  #leftMs(link: ServerLink, { guard }: Guarded): number {
+  #leftMs(link: ServerLink, { guard, waitMs }: Guarded): number {
+    const { guardMs } = this.#core.times;
     const { monotonicMs } = this.#core.now;
     const known = this.#firstSeen[link.index];
-    const seen = known?.guard === guard ? known : { guard, sinceMs: monotonicMs };
+    const seen = known?.guard === guard ? known : { guard, untilMs: monotonicMs + guardMs };
+    // The server has heard of a longer guard period than this node's.
+    if (waitMs > Math.ceil(guardMs)) seen.untilMs = Math.max(seen.untilMs, monotonicMs + waitMs);
     this.#firstSeen[link.index] = seen;
-    return Math.max(0, seen.sinceMs + this.#core.times.guardMs - monotonicMs);
+    return Math.max(0, seen.untilMs - monotonicMs);
   }
 
   /**

@@ -41,6 +41,17 @@ export function describeQueues(get: Get): void {
     expect(await b.release("x")).toBe(c.id);
   });
 
+  test("a vote that its holder was refused is reserved for it, ahead of all waiters", async () => {
+    const [holder, rival] = [await get().member("z"), await get().member("a")];
+    await rival.acquire("x", waiting());
+    expect(await holder.confirm("x", 300, "attach")).toBe("lost");
+    await rival.acquire("x", { claim: 2, ticket: 0 });
+    expect(await rival.release("x")).toBe(holder.id);
+    expect(await rival.acquire("x")).toMatchObject({ kind: "reserved", next: holder.id });
+    expect(await holder.confirm("x", 300, "attach")).toBe("stored");
+    expect(await holder.release("x")).toBe(rival.id);
+  });
+
   test("a waiting client is skipped if it does not take its reserved lease in time", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");

@@ -264,3 +264,10 @@ describe("a lease server counts as reached only after a renewal", () => {
     expect(quorum(script).reached).toBe(2);
   });
 });
+
+test("a node waits out a longer guard period than its own, even if the server's clock jumps ahead", () => {
+  const script = opening(3, guarded({ waitMs: 3 * guardMs }));
+  script.advance(requestMs);
+  script.reply(0, "open", guarded());
+  expect(quorum(script).keptOutMs).toBeCloseTo(3 * guardMs - requestMs);
+});

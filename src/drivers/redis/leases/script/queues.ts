@@ -65,6 +65,14 @@ local function queues()
     call('SADD', prefix .. 'names:' .. session, placed(waiter, name))
   end
 
+  -- An ordinary ticket and reservation, so that the script of an earlier release respects them too.
+  local function putFirst(name, session, claim)
+    local waiter = waiterOf(session, claim)
+    call('ZADD', prefix .. 'queue:' .. name, '0', waiter)
+    call('SADD', prefix .. 'names:' .. session, placed(waiter, name))
+    call('HSET', prefix .. 'turn:' .. name, 'waiter', waiter, 'until', whole(now + ttl))
+  end
+
   -- Its ticket, 0 if it has none; and how many are before it, all if it has none.
   local function placeOf(name, session, claim)
     local queue, waiter = prefix .. 'queue:' .. name, waiterOf(session, claim)
@@ -85,7 +93,7 @@ local function queues()
         ends = now + ${RESERVATION_MS}
         call('HSET', turn, 'waiter', waiter, 'until', whole(ends))
       end
-      -- At most as long as it ever is, should the clock have been set back.
+      -- Waiters ask again after this time. The end is further off for a holder, or if the clock was set back.
       local left = math.min(ends - now, ${RESERVATION_MS})
       if left > 0 then return waiter, left end
       -- Whoever has not come has died, as a rule, and with it those of the same session that are next in line.
@@ -98,7 +106,8 @@ local function queues()
     end
   end
 
-  loaded = { waiterOf = waiterOf, sessionOf = sessionOf, leave = leave, enter = enter, placeOf = placeOf, turnOf = turnOf }
+  loaded = { waiterOf = waiterOf, sessionOf = sessionOf, leave = leave, enter = enter, placeOf = placeOf, turnOf = turnOf,
+    putFirst = putFirst }
   return loaded
 end
 `;

@@ -5,9 +5,18 @@ const CLEARED_PER_REQUEST = 64;
 
 /** Ends a guard period on `recover`, or refuses the request if the guard period forbids it. */
 const GUARD = `
+local upMs = 0
+-- Empty for as long as it runs, or emptied a moment ago.
+if (needsFloor or guardLeftMs > 0) and not string.find(call('INFO', 'commandstats'), 'cmdstat_flush', 1, true) then
+  -- Both ends of the uptime are cut to seconds, so it may be a second less.
+  upMs = math.max(0, (string.match(call('INFO', 'server'), 'uptime_in_seconds:(%d+)') or 0) - 1) * 1000
+end
+local mayBeUnused = empty
+if isShorter and upMs < periodMs then mayBeUnused, upMs = false, 0 end
+
 if kind == 'recover' and needsFloor then
   local guard, token, isFirst, configuration = unpack(ARGV, 2)
-  if guard == call('HGET', stateKey, 'guard') and (guardLeftMs == 0 or (isFirst == '1' and empty)) then
+  if guard == call('HGET', stateKey, 'guard') and (guardLeftMs == 0 or (isFirst == '1' and mayBeUnused)) then
     max = raise('max', max, raise('floor', floor, token + 0))
     needsFloor, guardLeftMs = false, 0
     call('HSET', stateKey, 'needsFloor', '0', 'from', '0', 'digest', digest, 'configuration', configuration)
@@ -17,12 +26,9 @@ end
 local isGuarded = needsFloor or guardLeftMs > 0
 local grantsNothing = kind == 'renew' or kind == 'release' or kind == 'close'
 if needsFloor or (isGuarded and not (grantsNothing and lifeOf(session))) then
-  -- Both ends of the uptime are cut to seconds, so it may be a second less.
-  local uptime = string.match(call('INFO', 'server'), 'uptime_in_seconds:(%d+)')
-  -- Empty for as long as it runs, or emptied a moment ago.
-  if string.find(call('INFO', 'commandstats'), 'cmdstat_flush', 1, true) then uptime = nil end
+  -- The node compares the age with its own guard, so it is scaled to that.
   return { 'guarded', call('HGET', stateKey, 'guard'), guardLeftMs, needsFloor and 1 or 0, empty and 1 or 0,
-    math.max(0, (uptime or 0) - 1) * 1000, math.max(0, now - from) }
+    upMs, math.max(0, now - from) * guardMs / periodMs }
 end
 if kind == 'recover' then return { 'ready', whole(max) } end`;
 

@@ -78,9 +78,13 @@ if type(written) == 'table' and written.err then
   call('HSET', stateKey, unpack(update))
 end
 
--- From its beginning, not to an end that was stored: as long as there is no configuration, whoever asks may have another one,
--- and whoever waits longest is right.
-local guardLeftMs = math.max(0, from + guardMs - now)
+-- An empty server hears nodes with any settings, and each may still hold names. So all wait for the longest guard among them.
+-- Those with a shorter one add their TTL, or both kinds would configure the servers at the same moment, and each get some.
+local longestMs = empty and (call('HGET', stateKey, 'longestGuard') or 0) + 0
+local isShorter = empty and longestMs > guardMs + 0
+if empty and not isShorter then call('HSET', stateKey, 'longestGuard', guardMs) end
+local periodMs = isShorter and longestMs + ttl or guardMs
+local guardLeftMs = math.max(0, from + periodMs - now)
 
 -- Floor and highest token are stored as soon as they change: should the script fail half-way, no token is forgotten.
 local function raise(field, current, token)

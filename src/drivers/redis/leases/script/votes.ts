@@ -67,6 +67,7 @@ while at <= #items do
   elseif kind == 'release' then ${RELEASE}
   elseif kind == 'attach' then
     if rivalMs or (full and not holder) then result = 0 else token = number end
+    if rivalMs and not full then queues().putFirst(name, session, claim) end
   elseif not isOwn then -- confirm
     result = 0
   elseif number > heldToken then

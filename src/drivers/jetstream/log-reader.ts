@@ -59,7 +59,9 @@ export class LogReader {
   maxStreamBytes = Number.POSITIVE_INFINITY;
   readonly #retainMs: number;
   /** The snapshots that the log is yet to be truncated to, oldest first. `bytes` is the size of the log since the one before. */
-  readonly #retained: (LogPosition & { readonly bytes: number })[] = [];
+  readonly #retained: (LogPosition & { readonly bytes: number; readonly readAt: number })[] = [];
+  /** Entries up to here need not stay. In a burst, the snapshots that cover them arrive much later. */
+  #releasedUpTo = 0;
   readonly #first: number;
   /** The sequence number from which the log has been read without a gap. */
   #contiguousFrom: number;
@@ -268,10 +270,12 @@ export class LogReader {
     const index = this.#retained.findLastIndex((each) => {
       bytes += each.bytes;
       const isOld = this.#lastWrittenMs - each.writtenMs >= this.#retainMs;
-      return each !== this.#retained.at(-1) && (isOld || bytes > maxBytes);
+      return each !== this.#retained.at(-1) && (isOld || bytes > maxBytes || each.at <= this.#releasedUpTo);
     });
     const released = this.#retained.splice(0, index + 1).at(-1);
-    return released === undefined ? { kind: "none" } : { kind: "snapshot", at: released.at };
+    if (released === undefined) return { kind: "none" };
+    if (released.at > this.#releasedUpTo) this.#releasedUpTo = released.readAt;
+    return { kind: "snapshot", at: released.at };
   }
 
   #loadSnapshot(snapshot: WholeSnapshot): ReadResult {
@@ -287,7 +291,12 @@ export class LogReader {
   }
 
   #recordSnapshot({ at, bytes }: WholeSnapshot): void {
-    this.#retained.push({ at, writtenMs: this.#lastWrittenMs, bytes: this.#entryBytes + bytes });
+    this.#retained.push({
+      at,
+      readAt: this.#position,
+      writtenMs: this.#lastWrittenMs,
+      bytes: this.#entryBytes + bytes,
+    });
     this.#snapshotAt = at;
     this.#snapshotBytes = bytes;
     this.#entryBytes = 0;

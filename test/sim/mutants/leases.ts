@@ -4,6 +4,7 @@ import {
   INVARIANT_FREE_LEASE_CAN_BE_ACQUIRED,
   INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE,
 } from "../../../tools/sim/leases/invariants.ts";
+import { INVARIANT_KEEPS_LEASES } from "../../../tools/sim/liveness/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const QUORUM = "src/lease/quorum";
@@ -220,5 +221,18 @@ export const LEASES: readonly Mutant[] = [
     ],
     detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 200,
+  },
+  {
+    name: "leases: a vote that the holder was refused is reserved only as long as for a waiter",
+    tier: "losses",
+    edits: [
+      {
+        file: "src/lease/memory/votes.ts",
+        find: "data.seenMs + data.leftMs(session)",
+        replace: "data.seenMs + 250",
+      },
+    ],
+    detectedBy: [INVARIANT_KEEPS_LEASES],
+    seeds: 1_000,
   },
 ];

@@ -1,5 +1,5 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { majorityOf } from "../../../src/lease/settings.ts";
+import { DEFAULT_LEASE_SETTINGS, majorityOf } from "../../../src/lease/settings.ts";
 import { RandomPicker } from "../plans/random-picker.ts";
 import { generateIdleLeasePlan } from "./generate.ts";
 import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
@@ -12,6 +12,8 @@ const DATA_AFTER_RESTART = ["kept", "older", "lost", "wiped"] as const;
 export function generateMajorityLossPlan(seed: string): LeaseTestPlan {
   const picker = new RandomPicker(new SeededRandom(`majority losses ${seed}`));
   const base = generateIdleLeasePlan(seed);
+  const rolling = new RandomPicker(new SeededRandom(`rolling restart ${seed}`));
+  if (rolling.trueWithProbability(0.03)) return toRollingRestartPlan(rolling, base);
   const plan = { ...base, servers: picker.trueWithProbability(0.15) ? 7 : base.servers };
   const wallClocks = picker.pickOneOf(["close", "any"] as const);
   const maxOffsetMs = wallClocks === "close" ? plan.settings.ttlMs / 2 - 1 : DAY_MS;
@@ -31,6 +33,50 @@ export function generateMajorityLossPlan(seed: string): LeaseTestPlan {
     areClocksSound: true,
     operations: operations.sort((left, right) => left.atMs - right.atMs),
     faults: [...otherFaults, ...steps, ...losses.flatMap((loss) => loss.faults)],
+  };
+}
+
+/** Restarts distant servers one at a time. The waiters reach each before the holder does, and the next restart follows at once. */
+function toRollingRestartPlan(picker: RandomPicker, plan: LeaseTestPlan): LeaseTestPlan {
+  const settings = DEFAULT_LEASE_SETTINGS;
+  const delayMs = picker.integerBetween(45, 200);
+  const cutMs = picker.integerBetween(1.5 * settings.ttlMs, 2 * settings.ttlMs);
+  const turnMs = cutMs + 4 * delayMs;
+  const restAtMs = settings.ttlMs + 3 * turnMs;
+  const faults = [0, 1, 2].flatMap((server): LeaseFault[] => {
+    const atMs = settings.ttlMs + server * turnMs;
+    return [
+      { kind: "cut", atMs, forMs: cutMs, node: 0, server },
+      { kind: "restart", atMs, forMs: 0, server, data: picker.pickOneOf(DATA_AFTER_RESTART) },
+    ];
+  });
+  const operations = [0, 1].flatMap((node) =>
+    ["w", "x", "y", "z"].map((name): LeaseOperation => {
+      const atMs = node * picker.integerBetween(settings.ttlMs / 2, settings.ttlMs);
+      return {
+        kind: "acquire",
+        atMs,
+        node,
+        name,
+        wait: true,
+        timeoutMs: restAtMs - atMs,
+        holdMs: node === 0 ? restAtMs : 1,
+      };
+    }),
+  );
+  return {
+    ...plan,
+    ...{
+      servers: 3,
+      nodes: 2,
+      isOnlySlow: true,
+      areClocksSound: true,
+      settings,
+      restAtMs,
+      operations,
+      faults,
+    },
+    delayMs: [delayMs - 10, delayMs],
   };
 }
 

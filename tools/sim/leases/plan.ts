@@ -139,7 +139,7 @@ export const leaseTestPlanSchema = z
      * `ttlMs`.
      */
     majorityLosses: z.object({ wallClocks: z.enum(["close", "any"]) }).optional(),
-    /** The faults are busy nodes, silent losses or both, so no lease is lost, and only waiters time out. */
+    /** The faults are busy nodes, silent losses or a rolling restart, so no lease is lost, and only waiters time out. */
     isOnlySlow: z.boolean().optional(),
     /** The start of quiescence: no faults and no new operations after this time. */
     restAtMs: millisecondsSchema,

@@ -4,7 +4,6 @@ import { LeaseScenario } from "../scenario.ts";
 const NAMES = Array.from({ length: 10 }, (_, index) => `job:${index}`);
 
 test.each([
-  ["waits", 90],
   ["polls", 90],
   ["waits", 400],
   ["polls", 400],

@@ -9,7 +9,7 @@ export type LinkDependencies = Pick<LeaseOpenOptions, "clientName" | "clock" | "
 /** The callbacks of `LeaseOpenOptions`, bound to one server. */
 export interface LinkHandlers {
   onConnecting(): void;
-  onConnectFailed(): void;
+  onConnectFailed(reason?: string): void;
   onConnected(): void;
   onDisconnected(): void;
   onReply(id: number, reply: LeaseReply): void;
@@ -19,7 +19,7 @@ export interface LinkHandlers {
 export function handlersOf(server: number, options: LeaseOpenOptions): LinkHandlers {
   return {
     onConnecting: () => options.onConnecting?.(server),
-    onConnectFailed: () => options.onConnectFailed?.(server),
+    onConnectFailed: (...reason) => options.onConnectFailed?.(server, ...reason),
     onConnected: () => options.onConnected(server),
     onDisconnected: () => options.onDisconnected(server),
     onReply: (id, reply) => options.onReply(server, id, reply),

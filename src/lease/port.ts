@@ -67,8 +67,8 @@ export interface LeaseOpenOptions {
    * once the server has answered. `onConnected` or `onConnectFailed` must follow. A store need not report attempts.
    */
   onConnecting?(server: number): void;
-  /** Called when an attempt to connect has failed. */
-  onConnectFailed?(server: number): void;
+  /** Called when an attempt to connect has failed. `reason` is for `NoQuorumError`: whole sentences, without secrets. */
+  onConnectFailed?(server: number, reason?: string): void;
   /** Called when a connection to this server opens. Not called again until after `onDisconnected`. */
   onConnected(server: number): void;
   /** Called when the connection is lost. No more replies arrive for requests that were sent on it. */

@@ -87,11 +87,13 @@ interface QuorumStatus {
     | undefined;
   /** The number of servers to which a connection is being opened. */
   readonly connecting?: number | undefined;
+  /** Why the last attempts to connect failed. */
+  readonly connectFailures?: string | undefined;
 }
 
 function describeQuorum(
   servers: number,
-  { connecting = 0, keptOut, keptOutMs, needed, reached, refusing, slow }: QuorumStatus,
+  { connectFailures, connecting = 0, keptOut, keptOutMs, needed, reached, refusing, slow }: QuorumStatus,
 ): string {
   const sentences = [`Not enough lease servers are available: ${reached} of ${servers} (${needed} needed).`];
   if (keptOut > 0) {
@@ -109,7 +111,8 @@ function describeQuorum(
   }
   if (connecting > 0) sentences.push(`The node is still connecting to ${connecting}.`);
   const silent = servers - reached - keptOut - connecting - (refusing?.servers ?? 0) - (slow?.servers ?? 0);
-  if (silent > 0) sentences.push(`${silent} cannot be reached.`);
+  if (silent > 0)
+    sentences.push(`${silent} cannot be reached${connectFailures ? ` or used. ${connectFailures}` : "."}`);
   return sentences.join(" ");
 }
 

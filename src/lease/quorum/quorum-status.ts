@@ -4,9 +4,9 @@ import type { FailingServers, Quorum } from "./types.ts";
 
 /** Returns the quorum status when `reached` servers are usable. */
 export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached: number): Quorum {
-  // Waiting does not help a server that is too slow, so it does not count as being in a guard period.
+  // Waiting does not help a server that is too slow or fails, so it does not count as being in a guard period.
   const quick = links.filter((link) => !link.isTooSlow);
-  const ends = guardEndTimes(quick);
+  const ends = guardEndTimes(quick.filter((link) => link.failure === undefined));
   const lastMs = ends.at(-1) ?? core.now.monotonicMs;
   const keptOutMs = Math.max(0, lastMs - core.now.monotonicMs);
   const refusing = refusingOf(quick, links.length - reached - ends.length);
@@ -14,13 +14,15 @@ export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached
   const slowServers = Math.min(links.length - quick.length, unexplained);
   const slow = slowServers > 0 ? core.latency.describeSlow(slowServers) : undefined;
   const connecting = links.filter((link) => link.connectAttempt.isPending).length || undefined;
-  return { reached, needed: core.majority, keptOut: ends.length, keptOutMs, refusing, slow, connecting };
+  const connectFailures = links.flatMap((link) => link.connectFailure ?? []).join(" ") || undefined;
+  const needed = core.majority;
+  return { reached, needed, keptOut: ends.length, keptOutMs, refusing, slow, connecting, connectFailures };
 }
 
 function refusingOf(links: readonly ServerLink[], maxServers: number): FailingServers | undefined {
   const reasons = links.flatMap(({ failure }) => failure ?? []);
   const servers = Math.min(reasons.length, maxServers);
-  return reasons[0] === undefined || servers <= 0 ? undefined : { servers, reason: reasons[0] };
+  return servers <= 0 ? undefined : { servers, reason: [...new Set(reasons)].join("; ") };
 }
 
 /** Returns when `missing` more servers are expected to have ended their guard period. Infinity if waiting will not be enough. */

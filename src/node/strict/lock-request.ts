@@ -5,7 +5,9 @@ import {
   NameTakenError,
   NoQuorumError,
 } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import { compareText } from "../../kernel/ids.ts";
+import { isThenable } from "../../kernel/user-code.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import { remainderOf, type WaitOptions } from "../../runtime/waiting/waits.ts";
@@ -100,6 +102,16 @@ export class LockRequest {
   /** Returns the callback's argument. */
   lockOf(name: string | readonly string[]): MultiLock {
     return new HeldLock(this.#leases, name, () => this.#lost() === undefined);
+  }
+
+  /** Reports a callback that hangs. Await the return value instead of `result`, so that a thenable starts only once. */
+  watch<T>(result: T, scope: string, strictName: string | readonly string[]): T | Promise<Awaited<T>> {
+    if (!isThenable(result)) return result;
+    const promise = Promise.resolve<T>(result);
+    const details = { strictName, scope, pid: this.#process?.pid };
+    const describe = () => ({ callback: "withLock", subject: `lock ${quote(strictName)}`, details });
+    this.#core.callbacks.watch({ describe }, promise);
+    return promise;
   }
 
   /** @throws LeaseLostError, also if the node has stopped: either way, the work may have run without its lock */

@@ -1,10 +1,12 @@
 import { messageOf } from "../../../kernel/errors/errors.ts";
+import { redact } from "../../../kernel/errors/redact.ts";
 import { WarningFilter } from "../../../kernel/logging/warning-filter.ts";
 import type { Cancel } from "../../../kernel/time/clock.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../../lease/link.ts";
 import type { LeaseReply, LeaseRequest } from "../../../lease/requests.ts";
 import type { Argument } from "../client/connection.ts";
 import { type ConnectionSettings, RedisConnection, toResult } from "../client/connection.ts";
+import { COPIED_DATA, isCopied } from "./copied-data.ts";
 import { handshake, look, refusedFor } from "./handshake.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
 import { SilenceTimer } from "./silence-timer.ts";
@@ -64,6 +66,8 @@ export class RedisLink {
   readonly #connections = new Set<RedisConnection>();
   /** The connections that are being set up. The first to pass the handshake becomes the open one. */
   readonly #candidates = new Set<RedisConnection>();
+  /** Why the link closed a candidate. */
+  readonly #refusals = new WeakMap<RedisConnection, string>();
   #open: OpenConnection | undefined;
   readonly #redial: ReconnectBackoff;
   #requestCount = 0;
@@ -155,14 +159,24 @@ export class RedisLink {
         this.#adopt(connection);
         return;
       }
-      this.#warn(
+      this.#refuse(
+        connection,
         `This is the same server as ${same}, so both fail together. Use a separate server for each address.`,
       );
     } else {
-      this.#warn(greeting.message);
+      this.#refuse(connection, greeting.message);
     }
+  }
+
+  #refuse(connection: RedisConnection, message: string): void {
+    this.#refusals.set(connection, message);
+    this.#warn(message);
     void connection.close();
-    this.#handlers.onConnectFailed();
+    this.#connectFailed(message);
+  }
+
+  #connectFailed(message: string): void {
+    this.#handlers.onConnectFailed(`Redis ${this.#settings.address.text}: ${message}`);
   }
 
   #scheduleCheck(connection: RedisConnection): void {
@@ -204,7 +218,8 @@ export class RedisLink {
       return;
     }
     if (this.#warnings.isEmpty) this.#warn(`Cannot connect, and will keep trying: ${reason}`);
-    this.#handlers.onConnectFailed();
+    const cause = redact(reason, this.#settings.address.password);
+    this.#connectFailed(this.#refusals.get(connection) ?? `Cannot connect: ${cause}.`);
   }
 
   #execute(open: OpenConnection, sent: SentRequest, command: string, script: string): void {
@@ -217,8 +232,16 @@ export class RedisLink {
       this.#stopDialing();
       if (error?.startsWith("NOSCRIPT") === true) this.#reloadScript(open, sent);
       else if (error !== undefined) this.#fail(open, id, error);
-      else this.#handlers.onReply(id, decoded(answer, request));
+      else this.#reply(id, decoded(answer, request));
     });
+  }
+
+  #reply(id: number, reply: LeaseReply): void {
+    const { key, text } = this.#settings.address;
+    if (reply.kind === "misconfigured" && isCopied(reply.theirs, key)) {
+      this.#warn(`${COPIED_DATA}.`);
+      this.#handlers.onReply(id, { kind: "failed", message: `Redis ${text}: ${COPIED_DATA}` });
+    } else this.#handlers.onReply(id, reply);
   }
 
   /**

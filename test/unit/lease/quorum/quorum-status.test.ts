@@ -18,7 +18,7 @@ const links = [
 ].map((link) => ({ ...link, connectAttempt: new ConnectAttempt() })) as unknown as ServerLink[];
 
 test("the quorum status counts each lease server once", () => {
-  const refusing = { servers: 2, reason: "full" };
+  const refusing = { servers: 2, reason: "full; old" };
   expect(quorumOf(coreAt(100), links, 0)).toEqual({
     reached: 0,
     needed: 3,
@@ -28,6 +28,11 @@ test("the quorum status counts each lease server once", () => {
   });
   expect(quorumOf(coreAt(2_000), links, 2)).toMatchObject({ keptOutMs: 0, refusing: { servers: 1 } });
   expect(quorumOf(coreAt(100), links, 3).refusing).toBeUndefined();
+});
+
+test("a guard period does not hide a server's error", () => {
+  const link = { ...links[0], failure: "copied" } as ServerLink;
+  expect(quorumOf(coreAt(100), [link], 0)).toMatchObject({ keptOut: 0, refusing: { reason: "copied" } });
 });
 
 test("a client predicts when a lease quorum will be available from the servers' remaining recovery times", () => {

@@ -29,8 +29,12 @@ export class JetstreamCluster<N extends number> implements LeaseFixture {
     this.settings = settings;
   }
 
-  static async start<N extends number>(size: N, ttlMs: number): Promise<JetstreamCluster<N>> {
-    const nats = await startNatsCluster({ size: 3, jetstream: true });
+  static async start<N extends number>(
+    size: N,
+    ttlMs: number,
+    { proxied = false } = {},
+  ): Promise<JetstreamCluster<N>> {
+    const nats = await startNatsCluster({ size: 3, jetstream: true, proxied });
     try {
       const servers = nats.servers.map(({ url }) => url);
       const leases = { kind: "jetstream", options: { servers, replicas: 3, ttlMs } } as const;
@@ -61,14 +65,30 @@ export class JetstreamCluster<N extends number> implements LeaseFixture {
     return { leader };
   }
 
+  /** Cuts a server's routes to the others. It still takes clients. Requires `proxied`. */
+  isolate(server: NatsServer): void {
+    const index = this.servers.indexOf(server);
+    for (const other of this.servers.keys()) this.#nats.cut(index, other);
+  }
+
+  /** Waits until the server reports its own copy of the stream, and that copy is shorter than the leader's. */
+  async waitUntilBehind(server: NatsServer, leader: NatsServer): Promise<void> {
+    await eventually(async () => {
+      const [full, own] = [await this.#ask([leader]), await this.#ask([server])];
+      if (own !== undefined && full !== undefined && own.state.last_seq < full.state.last_seq) return true;
+      await pause(LOOK_EVERY_MS);
+      return false;
+    });
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.cluster[Symbol.asyncDispose]();
     await this.#nats[Symbol.asyncDispose]();
   }
 
   /** Fetches the stream info through the first server that answers. */
-  async #ask(): Promise<StreamInfo | undefined> {
-    for (const { url } of this.servers) {
+  async #ask(servers = this.servers): Promise<StreamInfo | undefined> {
+    for (const { url } of servers) {
       const client = await connect({ servers: url, timeout: ASK_MS, reconnect: false }).catch(
         () => undefined,
       );

@@ -7,6 +7,7 @@ import type { Worker } from "../worker/worker-client.ts";
 import { FaultInjector } from "./fault-injector.ts";
 import { FencedResource } from "./fenced-resource.ts";
 import type { StormFixture } from "./storm-fixture.ts";
+import type { LeaseFixture } from "./strict-cluster.ts";
 
 export interface StormPlan {
   readonly seed: string;
@@ -25,29 +26,36 @@ export function planStorm(seconds: number, least: StormPlan["least"]): StormPlan
 }
 
 /** Makes the workers compete for names under random faults, then checks their recorded history for violations. */
-export async function runAndCheckStorm(
-  fixture: StormFixture,
-  { least, seconds, seed }: StormPlan,
+export function runAndCheckStorm(fixture: StormFixture, { least, seconds, seed }: StormPlan): Promise<void> {
+  return checkContention(fixture, { names: fixture.names, seed }, async ({ record }, onStarted) => {
+    const injector = new FaultInjector(fixture, { random: new SeededRandom(seed), onStarted });
+    do await injector.injectFor(seconds * 1_000);
+    while (record.acquisitions < least.acquisitions || record.takeovers < least.takeovers);
+    return { seconds, faults: injector.faults };
+  });
+}
+
+/** Makes the workers compete for names while `inject` runs, then checks their history. Prints what `inject` returns. */
+export async function checkContention(
+  fixture: LeaseFixture,
+  { names: length, seed }: { readonly names: number; readonly seed: string },
+  inject: (resource: FencedResource, begin: (worker: Worker) => Promise<void>) => Promise<object>,
 ): Promise<void> {
   await using resource = await FencedResource.start();
   const { cluster, settings } = fixture;
-  const names = Array.from({ length: fixture.names }, (_, index) => `name-${index}`);
+  const names = Array.from({ length }, (_, index) => `name-${index}`);
   const { requestMs } = leaseTimes(settings);
   const workers: Worker[] = [];
   const begin = (worker: Worker): Promise<void> => {
     workers.push(worker);
     return worker.node.beginStrictWork({ resource: resource.port, names, seed, sureMs: requestMs / 2 });
   };
-  const injector = new FaultInjector(fixture, { random: new SeededRandom(seed), onStarted: begin });
   await Promise.all(cluster.running.map(begin));
-  do await injector.injectFor(seconds * 1_000);
-  while (resource.record.acquisitions < least.acquisitions || resource.record.takeovers < least.takeovers);
+  const injected = await inject(resource, begin);
   await Promise.all(cluster.running.map((worker) => worker.node.endStrictWork()));
   await eventually(() => resource.hasNoClients);
   const { acquisitions, takeovers } = resource.record;
-  const figures = JSON.stringify({
-    ...{ seed, seconds, acquisitions, takeovers, writes: resource.counts, faults: injector.faults },
-  });
+  const figures = JSON.stringify({ seed, acquisitions, takeovers, writes: resource.counts, ...injected });
   process.stdout.write(`${figures}\n`);
   expect([...resource.record.violations()].slice(0, 10), figures).toEqual([]);
   await cluster.checkBugs();

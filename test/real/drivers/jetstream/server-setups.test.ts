@@ -118,6 +118,8 @@ test.concurrent.each(["max_payload", "max_msg_size"])(
     const token = await (await member(server, "a")).take("x");
     const { streams } = await adminOf(server);
     if (limit === "max_msg_size") await streams.update(STREAM, { max_msg_size: 1_024 });
+    // Without a size limit, the entries would stay for ttlMs.
+    await streams.update(STREAM, { max_bytes: 1_000_000 });
     const writer = await member(server, "b");
     await takeNames(writer, 100);
     await Promise.all(Array.from({ length: 1_024 }, () => writer.read("x")));

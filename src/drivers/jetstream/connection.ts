@@ -28,6 +28,7 @@ import { SocketSweeper } from "./sockets.ts";
 import {
   checkVersion,
   findStream,
+  lastReadableSequence,
   planFor,
   type StreamCheck,
   type StreamSpec,
@@ -83,7 +84,7 @@ export class JetstreamConnection {
   readonly #gaps = new GapHandler();
   #manager: JetStreamManager | undefined;
   #lastMessageMs: number;
-  /** When the first message was published since the stream last delivered or rejected one. */
+  /** Since when a message has been due, without the stream delivering or rejecting any. */
   #waitingSinceMs: number | undefined;
   #lastDelivered = 0;
   #maxStoredBytes = Number.POSITIVE_INFINITY;
@@ -184,7 +185,7 @@ export class JetstreamConnection {
   }
 
   /** Starts consuming the log at sequence number `first`, for as long as the connection lasts. */
-  async read({ config }: StreamInfo, first: number): Promise<void> {
+  async read({ config, state }: StreamInfo, first: number): Promise<void> {
     const { hasFlowControl, inbox, plan, silentMs } = this.#settings;
     this.#mayFork = warnOfVersion(this.#client.info?.version ?? "", config.num_replicas) !== undefined;
     if (config.max_msg_size > 0) this.#maxStoredBytes = config.max_msg_size;
@@ -220,6 +221,9 @@ export class JetstreamConnection {
       throw new Error(`${refusal.description}. ${remedyFor(refusal, plan)}.`);
     }
     this.#lastMessageMs = listenedNow(this.#settings.clock);
+    // A consumer on a copy that is stuck sends only heartbeats.
+    if (this.#lastDelivered === 0 && first <= lastReadableSequence(state))
+      this.#waitingSinceMs = this.#lastMessageMs;
     this.#watchSilence();
   }
 

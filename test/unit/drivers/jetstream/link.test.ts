@@ -94,6 +94,16 @@ describe("one faulty server", () => {
     expect(await node.renew()).toBe("kept");
   });
 
+  test("a node replaces a new consumer that sends only heartbeats", async () => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    stream.consumerLag = -10;
+    await reconnect(stream, node);
+    stream.consumerLag = 0;
+    await stream.run(1.5 * SILENCE_MS);
+    expect(await node.renew()).toBe("kept");
+  });
+
   test("a node asks for another consumer if NATS places one on a server that is down", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);

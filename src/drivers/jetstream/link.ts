@@ -223,9 +223,10 @@ export class JetstreamLink {
     for (const warning of greeting.warnings) this.#warnings.warn(warning);
     session.catchUpTo = lastReadableSequence(greeting.info.state);
     const from = this.#firstToRead(session, first_seq);
-    const { max_bytes } = greeting.info.config;
+    const { max_bytes, max_msgs } = greeting.info.config;
     if (this.#reader !== undefined)
       this.#reader.maxStreamBytes = max_bytes > 0 ? max_bytes : Number.POSITIVE_INFINITY;
+    if (max_msgs > 0) this.#reader?.stopRetaining();
     await connection.read(greeting.info, from);
     if (this.#session === session) this.#openIfCaughtUp(session);
   }
@@ -387,7 +388,7 @@ export class JetstreamLink {
       return;
     }
     this.#warnings.warn(`Cannot use the lease log, and will keep trying: ${reason}`);
-    this.#handlers.onConnectFailed();
+    this.#handlers.onConnectFailed(`Cannot use the lease log: ${reason}`);
   }
 
   #onRefused(session: ConnectionState, id: number, refusal: JetstreamFailure): void {
@@ -401,7 +402,10 @@ export class JetstreamLink {
       this.#reportLoss(session);
       return;
     }
-    if (isFull(refusal)) void session.compactor?.makeRoom(reader, refusal);
+    if (isFull(refusal)) {
+      reader.stopRetaining();
+      void session.compactor?.makeRoom(reader, refusal);
+    }
     session.refusalBackoff.add(
       this.#replyLater(session, id, { kind: "failed", message: refusal.description }),
     );
@@ -435,6 +439,8 @@ export class JetstreamLink {
     // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
     if (session?.isOpen === true && session.staleReplies.hasTimedOut(session.connection?.replyTimeMs ?? 0)) {
       this.#warnings.onRefused(NO_ANSWER);
+      // The stream may have been replaced just after it was checked. The next connection finds out.
+      if (session.lastRead !== undefined) session.connection?.fail("the log is shorter than before");
     }
     if (session?.isOpen === true && this.#isTrusted) {
       for (const note of this.#replica.dueNotes(ttlMs / 6, MAX_EXPIRIES_PER_CHECK))

@@ -57,7 +57,7 @@ export class LogReader {
   readonly #snapshots = new SnapshotAssembler();
   /** The stream's size limit in bytes. */
   maxStreamBytes = Number.POSITIVE_INFINITY;
-  readonly #retainMs: number;
+  #retainMs: number;
   /** The snapshots that the log is yet to be truncated to, oldest first. `bytes` is the size of the log since the one before. */
   readonly #retained: (LogPosition & { readonly bytes: number; readonly readAt: number })[] = [];
   /** Entries up to here need not stay. In a burst, the snapshots that cover them arrive much later. */
@@ -132,6 +132,11 @@ export class LogReader {
   /** The last sequence number covered by a snapshot in the log, or 0 if there is no snapshot. */
   get snapshotAt(): number {
     return this.#snapshotAt;
+  }
+
+  /** For a stream that has less room than `maxStreamBytes` says. A full log would stall all requests. */
+  stopRetaining(): void {
+    this.#retainMs = 0;
   }
 
   get maxRetainedBytes(): number {

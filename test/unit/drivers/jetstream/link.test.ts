@@ -131,6 +131,20 @@ describe("one faulty server", () => {
   });
 });
 
+test("a lease log that has been full is truncated before ttlMs", async () => {
+  await using stream = new ScriptedStream();
+  const node = await stream.connect("a");
+  stream.isCutOff = true;
+  node.client.refuse(node.send(STATUS));
+  await stream.flow();
+  stream.isCutOff = false;
+  for (let count = 0; count < 2.5 * ENTRIES_PER_SNAPSHOT; count += 1) {
+    node.send(STATUS);
+    if (count % 32 === 0) await stream.flow();
+  }
+  expect(stream.messages[0]?.at).toBeGreaterThan(ENTRIES_PER_SNAPSHOT / 2);
+});
+
 test("entries of a busy lease log stay for ttlMs, and are deleted afterwards", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");

@@ -39,7 +39,7 @@ import type { LeaseSettings } from "./settings.ts";
  *    `RESERVATION_MS` from when the server first finds it free, in `acquire` or `release`. A waiter that misses its reservation
  *    is removed, and the next gets one. A waiter that is granted the vote stays queued until it leaves, because a minority of
  *    votes must be returned and that must not cost it its position. Queues do not affect safety, so they may be lost.
- *    An `attach` that another claim's vote refuses goes first in the queue, with a reservation of `ttlMs`.
+ *    An `attach` that another claim's vote refuses goes first in the queue, with a reservation of `ttlMs`, except in a log.
  * 8. **Configuration.** The first `recover` stores the store's `configuration`. Requests with a different one are refused
  *    (`misconfigured`).
  *

@@ -103,7 +103,7 @@ function describeQuorum(
     sentences.push(`${keptOut} recently started, lost data or were idle, and will be available ${when}.`);
   }
   if (refusing !== undefined)
-    sentences.push(`${refusing.servers} answered with an error: ${refusing.reason}.`);
+    sentences.push(`${refusing.servers} answered with an error: ${refusing.reason.replace(/\.$/, "")}.`);
   if (slow !== undefined) {
     sentences.push(
       `${slow.servers} replied too slowly for leases.ttlMs, in up to ${slow.roundTripMs} ms. Use closer servers, or set ttlMs to at least ${slow.advisedTtlMs} on all nodes.`,

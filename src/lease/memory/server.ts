@@ -170,7 +170,10 @@ export class MemoryLeaseServer {
         return { kind: "confirmed", items: request.items.map((item) => confirm(data, id, item)) };
       case "attach":
         this.#extendSession(data, id, connection);
-        return { kind: "confirmed", items: request.items.map((item) => attach(data, id, item)) };
+        return {
+          kind: "confirmed",
+          items: request.items.map((item) => attach(data, id, item, this.#settings.ttlMs)),
+        };
       case "release":
         return { kind: "released", items: request.items.map((item) => release(data, id, item)) };
       case "close":

@@ -52,13 +52,22 @@ export function confirm(data: ServerData, session: SessionId, item: ConfirmItem)
   return { kind: "stored" };
 }
 
-/** Gives the vote to the name's current holder, or reserves it for the holder if another claim has it. */
-export function attach(data: ServerData, session: SessionId, item: ConfirmItem): ConfirmResult {
+/**
+ * Gives the vote to the name's current holder, or reserves it for the holder if another claim has it.
+ *
+ * @param reserveMs 0 for the JetStream log, from which nodes up to 0.7.0 must compute the same state
+ */
+export function attach(
+  data: ServerData,
+  session: SessionId,
+  item: ConfirmItem,
+  reserveMs = 0,
+): ConfirmResult {
   const { name, claim, token, value } = item;
   const vote = data.liveVote(name);
   if (vote !== undefined && (vote.session !== session || vote.claim !== claim)) {
     // Rivals could keep taking the vote between the holder's attempts. Taking it from them is unsafe: this request may be late.
-    data.getOrCreateQueue(name).putFirst(session, claim, data.seenMs + data.leftMs(session));
+    if (reserveMs > 0) data.getOrCreateQueue(name).putFirst(session, claim, data.seenMs + reserveMs);
     return { kind: "lost" };
   }
   data.setVote(name, { session, claim, token, value });

@@ -228,7 +228,7 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/memory/votes.ts",
-        find: "data.seenMs + data.leftMs(session)",
+        find: "data.seenMs + reserveMs",
         replace: "data.seenMs + 250",
       },
     ],

@@ -58,7 +58,9 @@ test("the JetStream lease store answers any request sequence like the in-memory 
       if (first.kind !== "guarded") throw new Error("it should keep out");
       memory.execute({ kind: "recover", guard: first.guard, floor: 0, first: true }, "c");
       const node = makeNode();
-      for (const [index, request] of [...opened, ...asked].entries()) {
+      // Only a server among several gets `attach`, and reserves a refused vote for its holder.
+      const requests = [...opened, ...asked].filter(({ kind }) => kind !== "attach");
+      for (const [index, request] of requests.entries()) {
         const expected = memory.execute(request, "c");
         const message = messageOf(entryOf(request, index + 1), index + 1, START_MS);
         const result = node.reader.take(message);

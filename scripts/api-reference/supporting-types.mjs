@@ -10,6 +10,8 @@ const SUPPORTING = {
     ...["StrictAnswerPerMessage", "WithoutKey"],
     // Schemas and topics.
     ...["InputOf", "OutputOf", "PubSubByTopic", "SchemaIssue", "SchemaResult", "TopicSchemas"],
+    // Streams.
+    ...["StreamItems", "StreamSource"],
     // Singletons.
     ...["KeyList", "Started", "StartedFor", "StartedForOrVoid", "StartedOrVoid"],
     // Objects.

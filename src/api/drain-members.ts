@@ -1,9 +1,14 @@
 import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
+import type { NodeStreams } from "../features/streams/streams.ts";
 import type { DrainMember } from "../node/drain.ts";
 
 /** The features that need more of a drain than the notice to their processes. */
-export function drainMembers(services: Services, objects: Objects): readonly DrainMember[] {
+export function drainMembers(
+  services: Services,
+  objects: Objects,
+  streams: NodeStreams,
+): readonly DrainMember[] {
   return [
     {
       name: "services",
@@ -17,5 +22,6 @@ export function drainMembers(services: Services, objects: Objects): readonly Dra
       untilLastNames: () => objects.waitForFinalStops(),
       untilSettled: async () => objects.sends.untilHeld(),
     },
+    { name: "streams", hasWork: () => streams.hasWork },
   ];
 }

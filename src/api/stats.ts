@@ -2,6 +2,8 @@ import type { ObjectStats } from "../features/objects/counts.ts";
 import type { Objects } from "../features/objects/objects.ts";
 import type { Services } from "../features/services/services.ts";
 import type { ServiceStats } from "../features/services/types.ts";
+import type { NodeStreams } from "../features/streams/streams.ts";
+import type { StreamStats } from "../features/streams/types.ts";
 import type { NodeParts } from "../node/assemble-node.ts";
 import { type LeaseStats, NO_LEASES } from "../node/strict/stats.ts";
 import type { DiscardCounts, MessageCounts } from "../runtime/telemetry/counts.ts";
@@ -50,6 +52,8 @@ export interface NodeStats {
   readonly objects: ObjectStats;
   /** The services that this node has served since its start, by name. */
   readonly services: Readonly<Record<string, ServiceStats>>;
+  /** `node.stats()` always has this field. */
+  readonly streams?: StreamStats;
   /** How often the reader of a watch fell behind. */
   readonly resyncs: number;
   /** Reconnects of the bus. */
@@ -68,7 +72,12 @@ export interface NodeStats {
   readonly cluster: Readonly<Record<string, number>>;
 }
 
-export function statsOf(parts: NodeParts, objects: Objects, services: Services): NodeStats {
+export function statsOf(
+  parts: NodeParts,
+  objects: Objects,
+  services: Services,
+  streams: NodeStreams,
+): NodeStats {
   const { core, leases, monitors, scopes } = parts;
   const { calls, counts, machine, outbox, processes, machineDriver, waits, watchQuota } = core;
   const topics = parts.topicTraffic?.stats;
@@ -104,6 +113,7 @@ export function statsOf(parts: NodeParts, objects: Objects, services: Services):
     singletons: { standing: counts.singletons, running: counts.singletonsRunning },
     objects: objects.stats(),
     services: services.stats(),
+    streams: streams.stats(),
     resyncs: watchQuota.resyncs,
     reconnects: counts.reconnects,
     topicGaps: counts.topicGaps,

@@ -14,6 +14,8 @@ export interface NodeMemory {
   readonly pending: ByteBudget;
   readonly tables: ByteBudget;
   readonly objects: ByteBudget;
+  /** Its default does not grow, because sources would fill any amount. */
+  readonly streams: ByteBudget;
   readonly watches: WatchBudget;
 }
 
@@ -34,6 +36,7 @@ export function makeNodeMemory(
     pending: budget("pendingBytes"),
     tables: budget("tableBytes"),
     objects: budget("objectBytes"),
+    streams: new ByteBudget("streamBytes", limits.streamBytes),
     watches: new WatchBudget(limits.watchBytes, clock, gaugeOf("watchBytes")),
   };
 }

@@ -127,6 +127,7 @@ const limits = strictObject({
   outboundBytes: intRange(KIB, 16 * GIB, "bytes").default(64 * MIB),
   watchQueue: intRange(1, 10_000_000, "events").default(10_000),
   watchBytes: heapShare(16),
+  streamBytes: heapShare(8),
   callMs: ms(1).default(5_000),
   registerMs: ms(1).default(10_000),
   resolverMs: ms(1).default(5_000),
@@ -335,6 +336,8 @@ export interface Limits {
    * limit, or more.
    */
   readonly watchBytes: number;
+  /** Memory for the buffers of all streams. Above it, a stream holds only what a waiting reader needs. Default: 1/8 of the heap limit. */
+  readonly streamBytes?: number;
   /** The default timeout of `call`, `multicall` and `flushed`. Default: 5,000. */
   readonly callMs: number;
   /** The default timeout of `register`, the other operations on names, `settled` and `presence.fetch`. Default: 10,000. */
@@ -388,7 +391,7 @@ export interface NodeSettings {
   readonly secrets: readonly string[];
   readonly resolve: Resolver;
   readonly failureDetection: FailureDetection;
-  readonly limits: Limits;
+  readonly limits: Limits & { readonly streamBytes: number };
   /** The names of the limits that are not defaults. */
   readonly givenLimits: ReadonlySet<string>;
   readonly logger: Logger;

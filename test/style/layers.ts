@@ -29,6 +29,7 @@ export const LAYERS: ReadonlyMap<string, number> = new Map([
   ["features/objects", 9],
   ["features/pubsub", 9],
   ["features/services", 9],
+  ["features/streams", 9],
   ["features/singleton", 9],
   ["api", 10],
   ["drivers/jetstream", 11],
@@ -57,6 +58,11 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
     from: "features/services",
     to: "features/methods",
     reason: "definitions, handles and metrics are shared with objects",
+  },
+  {
+    from: "features/streams",
+    to: "features/methods",
+    reason: "Streams read their sources as the streams of services do.",
   },
 ];
 

@@ -297,6 +297,30 @@ export class NodeDownError extends RollcallError {
   }
 }
 
+/**
+ * A stream did not reach the end of its source.
+ *
+ * - `threw`: the source threw, or yielded an item that cannot be sent. `cause` arrives like that of a `CallFailedError`.
+ * - `cancelled`: `streams.cancel` has closed the source.
+ * - `gone`: the stream no longer keeps the item that the reader needs.
+ */
+export class StreamFailedError extends RollcallError {
+  readonly code = "STREAM_FAILED";
+
+  constructor(
+    readonly pid: Pid,
+    readonly reason: "threw" | "cancelled" | "gone",
+    options?: { readonly cause?: unknown },
+  ) {
+    const endings = {
+      threw: `failed: ${describeCause(options?.cause)}`,
+      cancelled: "was cancelled.",
+      gone: "no longer keeps the item to read next. Raise its bufferBytes, or limits.streamBytes.",
+    };
+    super(`The stream ${pid} ${endings[reason]}`, options);
+  }
+}
+
 /** The operation timed out. `lagging` lists the nodes that did not reply, if they are known. */
 export class TimeoutError extends RollcallError {
   readonly code = "TIMEOUT";
@@ -500,6 +524,7 @@ export const CLASSES: ReadonlyMap<unknown, ErrorClass> = new Map<string, ErrorCl
   ["NO_SUCH_NAME", NoSuchNameError],
   ["NO_SUCH_PROCESS", NoSuchProcessError],
   ["OBJECT_MOVED", ObjectMovedError],
+  ["STREAM_FAILED", StreamFailedError],
   ["TIMEOUT", TimeoutError],
   ["UNAUTHORIZED", UnauthorizedError],
 ]);

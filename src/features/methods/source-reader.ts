@@ -1,0 +1,127 @@
+import type { Readable } from "node:stream";
+import type { NodeCore } from "../../node/core.ts";
+import type { CallbackSite } from "../../runtime/callbacks/callbacks.ts";
+import { deferred } from "../../runtime/waiting/waits.ts";
+
+/** What an item counts besides its bytes, so that tiny items are limited too. */
+export const ITEM_OVERHEAD_BYTES = 32;
+
+interface Sink {
+  /** Starts the sentence "… must be a generator". */
+  readonly sourceName: string;
+  /** @throws if the item cannot be sent, which closes the source */
+  push(item: unknown): void;
+  /** After false, the source waits for `resume`. */
+  hasRoom(): boolean;
+}
+
+/** Reads the source of a stream, or of a service's stream, within the node's time budget. */
+export class SourceReader {
+  readonly #core: NodeCore;
+  readonly #sink: Sink;
+  readonly #closed = deferred<void>();
+  #isClosed = false;
+  #endYield: (() => void) | undefined;
+  #resume: (() => void) | undefined;
+
+  constructor(core: NodeCore, sink: Sink) {
+    this.#core = core;
+    this.#sink = sink;
+  }
+
+  /** True while the source waits for room. */
+  get isBlocked(): boolean {
+    return this.#resume !== undefined;
+  }
+
+  /** Resolves with true if the source has ended by itself, and with false once it is closed. Rejects with its error. */
+  async read(iterable: unknown, site: CallbackSite): Promise<boolean> {
+    const { callbacks, runQueue } = this.#core;
+    if (!isIterable(iterable))
+      throw new TypeError(`${this.#sink.sourceName} must be a generator, or return an iterable.`);
+    const iterator = iteratorOf(iterable);
+    let stopped: Promise<unknown> | undefined;
+    const stop = (): Promise<unknown> => (stopped ??= (async () => iterator.return?.())());
+    // Stop at once, and not only after the next item, because an iterator over events may never have one. The promise keeps a
+    // generator's `finally` in its async context, and so in its trace.
+    this.#closed.promise.then(stop).catch(() => undefined);
+    try {
+      while (!this.#isClosed) {
+        const { done, value } = await callbacks.activity.step(site, () => iterator.next());
+        if (this.#isClosed) break;
+        if (done === true) {
+          stopped = Promise.resolve();
+          return true;
+        }
+        this.#sink.push(value);
+        if (!runQueue.tryTake())
+          await new Promise<void>((resolve) => {
+            this.#endYield = resolve;
+            runQueue.addOnce(resolve);
+          });
+        while (!this.#isClosed && !this.#sink.hasRoom())
+          await new Promise<void>((resolve) => {
+            this.#resume = resolve;
+          });
+      }
+    } catch (error) {
+      await stop().catch(() => undefined);
+      // After the close, an error is only the source's way to stop.
+      if (!this.#isClosed) throw error;
+      return false;
+    }
+    await stop();
+    return false;
+  }
+
+  resume(): void {
+    this.#resume?.();
+    this.#resume = undefined;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#closed.resolve();
+    this.#endYield?.();
+    this.resume();
+  }
+}
+
+/** False for a string, whose characters are rarely the intended items. */
+export function isIterable(value: unknown): boolean {
+  const source = Object(value) as Partial<ReadableStream & Iterable<unknown>>;
+  return (
+    typeof value !== "string" &&
+    typeof (source.getReader ?? source[Symbol.asyncIterator] ?? source[Symbol.iterator]) === "function"
+  );
+}
+
+/**
+ * Returns an iterator over anything that `for await` accepts. The own iterators of Node.js streams and web streams would do nothing
+ * on `return()` before their first value or while they wait for one, so those streams are stopped directly.
+ */
+function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
+  const source = Object(iterable) as Partial<Readable & ReadableStream & Iterable<unknown>>;
+  const reader = source.getReader?.();
+  if (reader !== undefined)
+    return {
+      next: () => reader.read(),
+      return: () => reader.cancel().then(() => ({ done: true, value: undefined })),
+    };
+  const iterator: AsyncIterator<unknown> | undefined = source[Symbol.asyncIterator]?.();
+  if (iterator === undefined) {
+    return (async function* () {
+      yield* source as Iterable<unknown>;
+    })();
+  }
+  if (typeof source.destroy !== "function" || typeof source.on !== "function") return iterator;
+  // The iterator throws the stream's error. One that comes after the reader has left must not end the program.
+  source.on("error", () => undefined);
+  return {
+    next: () => iterator.next(),
+    return: async () => {
+      source.destroy?.();
+      return (await iterator.return?.()) ?? { done: true, value: undefined };
+    },
+  };
+}

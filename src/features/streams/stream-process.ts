@@ -1,0 +1,225 @@
+import { isPid, nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
+import { abortInEmptyContext, isThenable } from "../../kernel/user-code.ts";
+import { Envelope, Value } from "../../kernel/values/value.ts";
+import { checkSpawnOptions, MAX_CONCURRENCY, MAX_MAILBOX } from "../../node/arguments.ts";
+import type { NodeParts } from "../../node/assemble-node.ts";
+import { spawnProcess } from "../../node/core.ts";
+import type { Monitor } from "../../node/types.ts";
+import type { LocalProcess } from "../../runtime/processes/process.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
+import { SourceReader } from "../methods/source-reader.ts";
+import { ItemBuffer } from "./item-buffer.ts";
+import {
+  type Batch,
+  MAX_PULLS,
+  type Open,
+  type Pull,
+  type Receipt,
+  type Request,
+  returns,
+} from "./protocol.ts";
+import type { StreamOptions, StreamSource } from "./types.ts";
+
+const FIRST_READER_MS = 30_000;
+const MAX_BATCH_BYTES = 256 * 1024;
+
+/** What the streams of a node share. */
+export interface StreamContext {
+  readonly parts: NodeParts;
+  readonly budget: ByteBudget;
+  readonly counts: { items: number; failed: number };
+}
+
+interface Reader {
+  readonly pid: Pid;
+  monitor: Monitor;
+  /** Its loop has taken the items before `taken`, and those before `sent` have been sent: `buffer.first <= taken <= sent`. */
+  taken: number;
+  sent: number;
+  /** Answers its waiting pulls, oldest first. */
+  readonly pulls: ((answer: unknown) => void)[];
+}
+
+/** One stream: it reads its source into a buffer, and answers the pulls of its readers. */
+export class StreamProcess {
+  readonly process: LocalProcess;
+  readonly buffer: ItemBuffer;
+  readonly readers = new Map<Pid, Reader>();
+  readonly #context: StreamContext;
+  readonly #source: SourceReader;
+  readonly #controller = new AbortController();
+  /** The readers that have a waiting pull. */
+  readonly #waiting = new Set<Reader>();
+  readonly #linger: Deadline;
+  readonly #lingerMs: number;
+  readonly #batchBytes: number;
+  /** Undefined while the source runs. */
+  #end: "done" | "cancelled" | { readonly error: unknown } | undefined;
+  /** The bytes that were pushed for waiting readers since the last flush. Above 0, a flush is due at the end of the turn. */
+  #newBytes = 0;
+
+  constructor(
+    context: StreamContext,
+    lingerMs: number,
+    bufferBytes: number,
+    onNotice: StreamOptions["onNotice"],
+  ) {
+    const { core, deadlines } = context.parts;
+    const handler = (message: unknown): unknown => this.#handle(message as Request | undefined);
+    const settings = checkSpawnOptions(handler, { concurrency: MAX_CONCURRENCY, onNotice }, MAX_MAILBOX);
+    this.process = spawnProcess(core, { ...settings, describe: "internal" });
+    this.process.onEnd(() => this.#onExit());
+    this.buffer = new ItemBuffer(bufferBytes, context.budget);
+    this.#context = context;
+    // Batches in flight leave a part of the buffer for resuming.
+    this.#batchBytes = Math.min(MAX_BATCH_BYTES, bufferBytes / (MAX_PULLS + 1));
+    this.#source = new SourceReader(core, {
+      sourceName: "The source of a stream",
+      push: (item) => this.#push(item),
+      hasRoom: () => this.buffer.makeRoom(this.#waiting.size > 0),
+    });
+    this.#lingerMs = lingerMs;
+    this.#linger = new Deadline(deadlines, () => this.process.exit());
+    this.#linger.set(Math.max(lingerMs, FIRST_READER_MS));
+  }
+
+  /** True while a drain must wait for this stream. */
+  get hasWork(): boolean {
+    return this.readers.size > 0 || (this.#end === undefined && !this.#source.isBlocked);
+  }
+
+  /** Reads the source to its end. Never rejects. */
+  async run(source: StreamSource<unknown>): Promise<void> {
+    try {
+      const items = typeof source === "function" ? source({ signal: this.#controller.signal }) : source;
+      if (await this.#source.read(isThenable(items) ? await items : items, this.process))
+        this.#end ??= "done";
+    } catch (error) {
+      if (this.#end === undefined) this.#context.counts.failed += 1;
+      this.#end ??= { error };
+      this.#closeSource("The stream has failed.");
+    }
+    this.#flush();
+  }
+
+  /** Lets a source that waits for room try again. */
+  resume(): void {
+    this.#source.resume();
+  }
+
+  #handle(request: Request | undefined): unknown {
+    if (request?.stream === "cancel") return this.#receipt(this.#cancel());
+    if (request?.stream === "pull") return this.#pull(request);
+    if (request?.stream === "open" && isPid(request.reader)) return this.#receipt(this.#open(request));
+    throw new Error("This process is a stream. Read it with node.streams.read().");
+  }
+
+  #receipt(isAccepted: boolean): Envelope<Receipt> {
+    return new Envelope({ streamPid: this.process.pid, isAccepted });
+  }
+
+  #cancel(): boolean {
+    if (this.#end !== undefined) return false;
+    this.#closeSource("The stream was cancelled.");
+    this.#flush();
+    return true;
+  }
+
+  #open({ at, reader: pid }: Open): boolean {
+    if (!(at >= this.buffer.first)) return false;
+    const monitor = this.#context.parts.monitors.monitorPid(pid);
+    const earlier = this.readers.get(pid);
+    if (earlier !== undefined) this.#remove(earlier);
+    const reader = { pid, monitor, taken: at, sent: at, pulls: [] };
+    this.readers.set(pid, reader);
+    this.buffer.need(at, 1);
+    this.#linger.cancel();
+    const remove = (): void => this.#remove(reader);
+    this.#untilGone(reader).then(remove, remove);
+    return true;
+  }
+
+  /** A reader whose node has returned may not have noticed anything, so the stream monitors it again by itself. */
+  async #untilGone(reader: Reader): Promise<void> {
+    const { core, monitors } = this.#context.parts;
+    while ((await reader.monitor.down).reason.kind === "nodeDown") {
+      const isBack = await returns(core, nodeOfPid(reader.pid), this.process.signal);
+      if (!isBack || this.readers.get(reader.pid) !== reader) return;
+      reader.monitor = monitors.monitorPid(reader.pid);
+    }
+  }
+
+  #remove(reader: Reader): void {
+    if (this.readers.get(reader.pid) !== reader) return;
+    this.readers.delete(reader.pid);
+    this.#waiting.delete(reader);
+    this.buffer.need(reader.taken, -1);
+    reader.monitor.cancel();
+    for (const answer of reader.pulls) answer(undefined);
+    if (this.readers.size === 0) this.#linger.set(this.#lingerMs);
+    this.resume();
+  }
+
+  #pull({ at, reader: pid }: Pull): Promise<unknown> | undefined {
+    const reader = this.readers.get(pid);
+    if (reader === undefined || !(at >= reader.taken && at <= reader.sent)) return undefined;
+    this.buffer.need(reader.taken, -1);
+    this.buffer.need(at, 1);
+    reader.taken = at;
+    return new Promise((answer) => {
+      reader.pulls.push(answer);
+      this.#waiting.add(reader);
+      this.#serve(reader);
+      this.resume();
+    });
+  }
+
+  #push(item: unknown): void {
+    const { counts, parts } = this.#context;
+    const bytes = this.buffer.push(Value.encode(item, parts.core.message, "item").bytes);
+    counts.items += 1;
+    if (this.#waiting.size === 0) return;
+    if (this.#newBytes === 0) parts.runQueue.atEndOfTurn(this.#flush);
+    this.#newBytes += bytes;
+    if (this.#newBytes >= this.#batchBytes) this.#flush();
+  }
+
+  readonly #flush = (): void => {
+    this.#newBytes = 0;
+    for (const reader of this.#waiting) this.#serve(reader);
+  };
+
+  #serve(reader: Reader): void {
+    while (reader.pulls.length > 0 && (reader.sent < this.buffer.end || this.#end !== undefined))
+      reader.pulls.shift()?.(this.#nextBatch(reader));
+    if (reader.pulls.length === 0) this.#waiting.delete(reader);
+  }
+
+  #nextBatch(reader: Reader): Envelope<Batch> | Promise<never> {
+    const at = reader.sent;
+    const { message, outbox } = this.#context.parts.core;
+    const maxBytes = Math.min(message.bytes, outbox.maxBodyBytes / 2);
+    const { isFull, items } = this.buffer.read(at, this.#batchBytes, maxBytes);
+    reader.sent += items.length;
+    const end = reader.sent < this.buffer.end ? undefined : this.#end;
+    if (typeof end === "string") return new Envelope({ at, items, next: end });
+    if (items.length === 0) return Promise.reject(end?.error);
+    return new Envelope(isFull ? { at, items, next: "more" } : { at, items });
+  }
+
+  #closeSource(why: string): void {
+    this.#end ??= "cancelled";
+    // The listeners are user code, which must not run in the middle of an exit.
+    nextMicrotask(() => abortInEmptyContext(this.#controller, new DOMException(why, "AbortError")));
+    this.#source.close();
+  }
+
+  #onExit(): void {
+    this.#closeSource("The stream has ended.");
+    for (const reader of this.readers.values()) this.#remove(reader);
+    this.#linger.cancel();
+    this.buffer.clear();
+  }
+}

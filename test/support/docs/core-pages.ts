@@ -9,6 +9,7 @@ export const CORE_PAGES = [
   "monitors",
   "clashes",
   "strict-names",
+  "streams",
 ].map((name) => `docs/${name}.md`);
 
 export interface CoreSample {

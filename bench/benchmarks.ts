@@ -19,6 +19,7 @@ import { lookups, memberLists } from "./benchmarks/reads.ts";
 import { registrations } from "./benchmarks/registrations.ts";
 import { serviceRows } from "./benchmarks/services.ts";
 import { socketIoRows } from "./benchmarks/socket-io.ts";
+import { streamRows } from "./benchmarks/streams.ts";
 import { coldStrictPairs, contenders, strictPairs, strictThroughput } from "./benchmarks/strict.ts";
 import { strictQueues } from "./benchmarks/strict-queues.ts";
 import { topicRows } from "./benchmarks/topics.ts";
@@ -37,6 +38,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   hotObject,
   objectStarts,
   ...serviceRows,
+  ...streamRows,
   bridgeCalls,
   ...postgresRows,
   ...overloads,

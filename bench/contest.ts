@@ -34,8 +34,10 @@ export interface Benchmark {
   readonly places?: number;
   /** In a quick run. Default: `places`. */
   readonly quickPlaces?: number;
-  /** A quick run leaves out the references, because another row already shows that they work. */
+  /** A quick run leaves out the references, because another row already shows that they work, or they need `packages`. */
   readonly quickAlone?: boolean;
+  /** Installed before the references run, each as `name@version`. They load them with `requirePeer`. */
+  readonly packages?: readonly string[];
   readonly servers?: Servers;
   /** In a quick run, the rows of a family share their processes, which then load the family's packages only once. */
   readonly family?: string;
@@ -117,6 +119,8 @@ export interface Place {
   /** Of the nats-server. */
   readonly url: string;
   readonly redisUrls: readonly string[];
+  /** Of the nats-server and all redis-servers of the run. */
+  readonly serverPids: readonly number[];
   readonly postgresUrl?: string | undefined;
   /** Whether it is only to be seen that this runs: no large tables then. */
   readonly quick: boolean;

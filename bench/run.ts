@@ -5,6 +5,7 @@ import { TEST_WORKER_FLAGS } from "../test/support/processes/node-flags.ts";
 import { NatsServer } from "../test/support/servers/nats-server.ts";
 import { PostgresServer } from "../test/support/servers/postgres-server.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
+import { installPeers } from "./peers.ts";
 import {
   type Comparison,
   compare,
@@ -114,9 +115,11 @@ async function runBenchmark(
   spare: SpareWorkers | undefined,
 ): Promise<Row> {
   const { options } = stage;
-  await using side = await startSide(benchmark, stage, benchmark.name, spare);
   const rounds = options.rounds ?? benchmark.rounds ?? DEFAULT_ROUNDS;
-  const contest = runContest(side.crew, benchmark, contestOptions(benchmark, options, rounds));
+  const settings = contestOptions(benchmark, options, rounds);
+  if (!settings.alone) installPeers(benchmark.packages ?? []);
+  await using side = await startSide(benchmark, stage, benchmark.name, spare);
+  const contest = runContest(side.crew, benchmark, settings);
   const row = await Promise.race([contest, stage.interruption]);
   await side.crew.stop();
   return row;

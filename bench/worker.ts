@@ -102,10 +102,10 @@ async function open(name: string): Promise<void> {
   const contestants = contestantsOf(benchmarkNamed(setup.benchmark));
   const contestant = contestants.find((each) => each.name === name);
   if (contestant === undefined) throw new Error(`no contestant is called ${name}`);
-  const { index, url, redisUrls, postgresUrl, quick } = setup;
+  const { index, url, redisUrls, serverPids, postgresUrl, quick } = setup;
   parts.set(
     name,
-    await contestant.open({ index, node, connection, url, redisUrls, postgresUrl, quick, keep }),
+    await contestant.open({ index, node, connection, url, redisUrls, serverPids, postgresUrl, quick, keep }),
   );
 }
 

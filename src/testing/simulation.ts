@@ -330,10 +330,16 @@ function isOpen(node: ClusterNode): boolean {
   }
 }
 
-/** Ignores requests that wait for a name or a watched object, because they may wait forever. */
+/** Ignores requests that wait for a name, a watched object or a stream, because they may wait forever. */
 function hasWork(node: ClusterNode): boolean {
-  const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests } = node.stats();
-  return Math.max(0, pendingCalls - objects.watches) + pendingRequests - awaitingNames + mailboxes > 0;
+  const { awaitingNames, mailboxes, objects, pendingCalls, pendingRequests, streams } = node.stats();
+  return (
+    Math.max(0, pendingCalls - objects.watches - (streams?.pulls ?? 0)) +
+      pendingRequests -
+      awaitingNames +
+      mailboxes >
+    0
+  );
 }
 
 function namesOf(node: ClusterNode): string {

@@ -13,6 +13,8 @@ interface Sink {
   push(item: unknown): void;
   /** After false, the source waits for `resume`. */
   hasRoom(): boolean;
+  /** Gets an error before the source is closed, which can take for ever. */
+  onError?(error: unknown): void;
 }
 
 /** Reads the source of a stream, or of a service's stream, within the node's time budget. */
@@ -65,6 +67,7 @@ export class SourceReader {
           });
       }
     } catch (error) {
+      this.#sink.onError?.(error);
       await stop().catch(() => undefined);
       // After the close, an error is only the source's way to stop.
       if (!this.#isClosed) throw error;

@@ -22,6 +22,7 @@ import { isAnswerBlocked } from "../../runtime/calls/reply.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
 import { ask, type Batch, MAX_PULLS, OUTAGE_MS, type Pull, RETRY_MS, returns } from "./protocol.ts";
+import type { StreamContext } from "./stream-process.ts";
 
 /** A pull needs no timeout, because the node finds the calls that the bus has lost. */
 const PULL_WAIT = { operation: "read", timeoutMs: FOREVER_MS } as const;
@@ -38,6 +39,7 @@ const READER_PROCESS = {
 /** The iterator of `streams.read`. It has a process, which the stream monitors. */
 export class StreamIterator implements WatchIterator<unknown> {
   readonly #parts: NodeParts;
+  readonly #counts: StreamContext["counts"];
   readonly #items: AsyncGenerator<unknown, undefined>;
   readonly #stopping = new AbortController();
   /** The pulls in flight, oldest first. */
@@ -49,8 +51,14 @@ export class StreamIterator implements WatchIterator<unknown> {
   #hasOpened = false;
   #hasReturned = false;
 
-  constructor(parts: NodeParts, address: Address, start: number, signal: AbortSignal | undefined) {
+  constructor(
+    { counts, parts }: StreamContext,
+    address: Address,
+    start: number,
+    signal: AbortSignal | undefined,
+  ) {
     this.#parts = parts;
+    this.#counts = counts;
     this.#address = address;
     this.#at = start;
     this.#items = this.#read(signal);
@@ -161,8 +169,16 @@ export class StreamIterator implements WatchIterator<unknown> {
       "message",
     );
     const call = messaging.begin(this.#address as Pid, request, PULL_WAIT);
-    // The loop may end before it gets to this batch.
-    if (this.#pulls.push(call) > 1) call.promise.catch(() => undefined);
+    this.#pulls.push(call);
+    this.#counts.pulls += 1;
+    const onSettled = (): void => {
+      this.#counts.pulls -= 1;
+    };
+    call.promise.then(onSettled, () => {
+      onSettled();
+      // The oldest pull may wait for room that only this one would have made.
+      if (this.#pulls.includes(call)) this.#pulls[0]?.cancel();
+    });
   }
 
   #cancelPulls(): void {
@@ -177,7 +193,7 @@ export class StreamIterator implements WatchIterator<unknown> {
     if (error instanceof NodeDownError && (await returns(core, error.node, signal))) return;
     if (error instanceof CallFailedError) {
       if (!isAnswerBlocked(error.cause))
-        throw new StreamFailedError(error.callee, "threw", { cause: error.cause });
+        throw this.#hasOpened ? new StreamFailedError(error.callee, "threw", { cause: error.cause }) : error;
     } else if (!this.#hasOpened) {
       if (!isLostCall(error)) throw error;
     } else if (error instanceof NoSuchProcessError) throw await this.#explain(error);

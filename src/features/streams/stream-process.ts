@@ -29,7 +29,9 @@ const MAX_BATCH_BYTES = 256 * 1024;
 export interface StreamContext {
   readonly parts: NodeParts;
   readonly budget: ByteBudget;
-  readonly counts: { items: number; failed: number };
+  readonly counts: { items: number; failed: number; pulls: number };
+  /** Resumes all sources once the budget has room again. */
+  waitForMemory(): void;
 }
 
 interface Reader {
@@ -78,7 +80,12 @@ export class StreamProcess {
     this.#source = new SourceReader(core, {
       sourceName: "The source of a stream",
       push: (item) => this.#push(item),
-      hasRoom: () => this.buffer.makeRoom(this.#waiting.size > 0),
+      hasRoom: () => {
+        if (this.buffer.makeRoom(this.#waiting.size > 0)) return true;
+        if (!context.budget.hasRoom(0)) context.waitForMemory();
+        return false;
+      },
+      onError: (error) => this.#fail(error),
     });
     this.#lingerMs = lingerMs;
     this.#linger = new Deadline(deadlines, () => this.process.exit());
@@ -97,9 +104,7 @@ export class StreamProcess {
       if (await this.#source.read(isThenable(items) ? await items : items, this.process))
         this.#end ??= "done";
     } catch (error) {
-      if (this.#end === undefined) this.#context.counts.failed += 1;
-      this.#end ??= { error };
-      this.#closeSource("The stream has failed.");
+      this.#fail(error);
     }
     this.#flush();
   }
@@ -207,6 +212,14 @@ export class StreamProcess {
     if (typeof end === "string") return new Envelope({ at, items, next: end });
     if (items.length === 0) return Promise.reject(end?.error);
     return new Envelope(isFull ? { at, items, next: "more" } : { at, items });
+  }
+
+  #fail(error: unknown): void {
+    if (this.#end !== undefined) return;
+    this.#end = { error };
+    this.#context.counts.failed += 1;
+    this.#closeSource("The stream has failed.");
+    this.#flush();
   }
 
   #closeSource(why: string): void {

@@ -5,7 +5,7 @@ import {
   NoSuchProcessError,
 } from "../../kernel/errors/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
-import { FOREVER_MS } from "../../kernel/time/clock.ts";
+import { ALWAYS_IDLE, FOREVER_MS } from "../../kernel/time/clock.ts";
 import { checkWholeNumber } from "../../kernel/validation/options.ts";
 import { checkDeadline } from "../../node/arguments.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
@@ -28,8 +28,7 @@ import type {
 } from "./types.ts";
 
 const DEFAULT_BUFFER_BYTES = 1024 * 1024;
-/** The streams that exit within this time cause one search for sources that wait for memory. */
-const RESUME_MS = 100;
+const MEMORY_POLL_MS = 100;
 
 const SPAWN_KEYS = keysOf<StreamOptions>({ lingerMs: true, bufferBytes: true, onNotice: true });
 const READ_KEYS = keysOf<StreamReadOptions>({ start: true, signal: true });
@@ -38,20 +37,23 @@ const CANCEL_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
 /** The streams of one node. */
 export class NodeStreams {
   readonly open = new Set<StreamProcess>();
-  readonly api: Streams = {
+  /** The methods are inherited, as those of a class are, so that a node can still be cloned. */
+  readonly api: Streams = Object.create({
     spawn: (source, options = {}) => this.#spawn(source, options),
     read: <T>(address: Address, options = {}) => this.#read(address, options) as WatchIterator<T>,
     cancel: (address, options = {}) => this.#cancel(address, options),
-  };
+  } satisfies Streams);
   readonly #context: StreamContext;
-  readonly #resume: Deadline;
 
   constructor(parts: NodeParts) {
     const budget = parts.core.memory.streams;
-    this.#context = { parts, budget, counts: { items: 0, failed: 0 } };
-    this.#resume = new Deadline(parts.deadlines, () => {
-      for (const stream of this.open) stream.resume();
-    });
+    const resume = (): void => {
+      if (budget.hasRoom(0)) for (const stream of this.open) stream.resume();
+      else waitForMemory();
+    };
+    const poll = new Deadline(parts.deadlines, resume, ALWAYS_IDLE);
+    const waitForMemory = (): void => void (poll.isSet || poll.set(MEMORY_POLL_MS));
+    this.#context = { parts, budget, counts: { items: 0, failed: 0, pulls: 0 }, waitForMemory };
     exposeGauges(parts.core, (gauges) =>
       gauges.releases({ streamBytes: budget.used, openStreams: this.open.size }),
     );
@@ -84,10 +86,7 @@ export class NodeStreams {
       onNotice,
     );
     this.open.add(stream);
-    stream.process.onEnd(() => {
-      this.open.delete(stream);
-      if (this.open.size > 0 && !this.#resume.isSet) this.#resume.set(RESUME_MS);
-    });
+    stream.process.onEnd(() => this.open.delete(stream));
     void stream.run(source);
     return stream.process.handle;
   }
@@ -101,7 +100,7 @@ export class NodeStreams {
     checkMethodOptions(options, "streams.read", READ_KEYS);
     const { signal, start = 0 } = options;
     return new StreamIterator(
-      parts,
+      this.#context,
       address,
       checkWholeNumber("start", start, Number.MAX_SAFE_INTEGER, 0),
       checkSignal(signal),

@@ -71,7 +71,7 @@ export interface Streams {
    * Closes a stream's source. Its items stay readable. Resolves with false if the source had ended, or there is no such stream.
    *
    * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` is set
-   * @throws NodeDownError if the stream's node is unreachable, so that the source may still run
+   * @throws NodeDownError if the stream's node is unreachable, so that the source may still run. A name disappears with its node
    * @throws InvalidArgumentError, also if the process is not a stream
    */
   cancel(address: Address, options?: WaitingOptions): Promise<boolean>;
@@ -89,4 +89,6 @@ export interface StreamStats {
   readonly items: number;
   /** How many sources have thrown, or yielded an item that cannot be sent. */
   readonly failed: number;
+  /** The calls with which this node's readers wait for items. They count against `limits.pendingCalls`. */
+  readonly pulls: number;
 }

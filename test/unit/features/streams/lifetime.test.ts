@@ -117,3 +117,32 @@ test("a drain waits for readers and running sources, but not for idle streams", 
     expect(await collect(reader)).toEqual({ items: range(30, 1) });
     expect(await Promise.race([drained, sim.sleep(1_000)])).toBe("drained");
   }));
+
+test("a reader goes on if a pull that would make room is lost", () =>
+  inCluster(async ([a, b], sim) => {
+    const reader = b.streams.read(a.streams.spawn(counted(10), { bufferBytes: 1_000 }));
+    await reader.next();
+    await reader.next();
+    sim.deafen(b, a);
+    const rest = collect(reader);
+    await sim.sleep(300);
+    sim.heal();
+    expect((await Promise.race([rest, sim.sleep(20_000)]))?.items.map(Number)).toEqual(range(10, 2));
+  }));
+
+test("a reader gets the source's error although closing the source hangs", () =>
+  inCluster(async ([a, b], sim) => {
+    const iterator = {
+      next: () => Promise.reject(new Error("no")),
+      return: () => new Promise<never>(() => {}),
+    };
+    const read = collect(b.streams.read(a.streams.spawn({ [Symbol.asyncIterator]: () => iterator })));
+    expect(await Promise.race([read, sim.sleep(1_000)])).toMatchObject({ error: { reason: "threw" } });
+  }));
+
+test("a simulation settles while a reader waits", () =>
+  inCluster(async ([a, b], sim) => {
+    void collect(b.streams.read(a.streams.spawn(() => new Promise<never>(() => {}))));
+    await sim.settle();
+    expect(a.stats().streams?.readers).toBe(1);
+  }));

@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { expect, expectTypeOf, test } from "vitest";
-import { defineService, StreamFailedError } from "../../../../src/index.ts";
+import { defineError, defineService, StreamFailedError } from "../../../../src/index.ts";
 import { collect, counted, expectNothingLeft, inCluster, range, ticks } from "./cluster.ts";
 
 const VALUES = [
@@ -187,3 +187,7 @@ test("above limits.streamBytes, a stream with a reader finishes, and others go o
     },
     { limits: { streamBytes: 50_000 } },
   ));
+
+test("a program can still define its own error STREAM_FAILED", () => {
+  expect(new (defineError("STREAM_FAILED"))()).not.toBeInstanceOf(StreamFailedError);
+});

@@ -266,6 +266,38 @@ test("a service's finished calls and streams are freed", () =>
     }
   }));
 
+test.each(["done", "throw", "break", "abort", "cancel", "exit"])(
+  "a stream that ends by %s is freed, and so is its reader",
+  (end) =>
+    expectFreed(async ({ a, b, keep, track }) => {
+      async function* source({ signal }: { signal: AbortSignal }) {
+        track("signal", signal);
+        yield track("item", {});
+        if (end === "throw") throw track("error", new Error("failed"));
+        if (end !== "done") await new Promise(ignore);
+      }
+      for (const node of [a, b]) {
+        const controller = keep(new AbortController());
+        const stream = a.streams.spawn((context) => track("source", source(context)));
+        await a.names.register(node.name, track("stream", stream));
+        const reader = track("reader", node.streams.read(stream.pid, { signal: controller.signal }));
+        await reader.next();
+        const next = reader.next().catch(ignore);
+        if (end === "break") await reader.return?.();
+        if (end === "abort") controller.abort("aborted");
+        if (end === "cancel") await node.streams.cancel(stream.pid);
+        if (end === "exit") stream.exit();
+        await next;
+      }
+    }),
+);
+
+test("a lingering stream frees its former readers", () =>
+  expectFreed(async ({ a, b, keep, track }) => {
+    const { pid } = keep(a.streams.spawn([1, 2], { lingerMs: Number.POSITIVE_INFINITY }));
+    for (const node of [a, b]) for await (const _ of track("reader", node.streams.read(pid))) break;
+  }));
+
 describe.each([false, true])("with strict: %s", (strict) => {
   test("a singleton that has left is freed", () =>
     expectFreed(async ({ a, b, track }) => {

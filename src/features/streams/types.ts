@@ -1,3 +1,4 @@
+import type { ReadableStream as NodeWebStream } from "node:stream/web";
 import type { Pid } from "../../kernel/ids.ts";
 import type { Address } from "../../node/types.ts";
 import type { Process, SpawnOptions, WaitingOptions, WatchIterator } from "../../runtime/types.ts";
@@ -18,7 +19,8 @@ export interface Stream<T = unknown> extends Process {
 export type StreamItems<T> =
   | AsyncIterable<T>
   | Iterable<T | PromiseLike<T>>
-  | { getReader(): { read(): Promise<{ done: false; value: T } | { done: true }> } };
+  | ReadableStream<T>
+  | NodeWebStream<T>;
 
 /** The items, or a function that returns them. Its `signal` aborts when the stream is cancelled or exits. */
 export type StreamSource<T> =

@@ -16,6 +16,7 @@ const TYPE_TESTS = [
   "test/real/types/nats-bridge.ts",
   "test/real/types/pubsub.ts",
   "test/real/types/service-chains.ts",
+  "test/real/types/streams.ts",
   "test/unit/addons/channels/client/types.test.ts",
   "test/unit/addons/channels/types.test.ts",
   "test/unit/features/objects/types.test.ts",

@@ -54,10 +54,15 @@ export interface Environment {
 /** Starts a node in the given environment. `startNode` calls this with the real environment. */
 export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
   const metrics = new ObjectMetrics();
-  const shell = await launchShell(settings, environment, metrics);
+  let node: RunningNode | undefined;
+  // Observed instead of pushed, because a new `MetricName` would break users' exhaustive switches.
+  const observed = { streams: () => node && RunningNode.streamStatsOf(node) };
+  const given = settings.telemetry;
+  const telemetry: typeof given = given && { attach: (self) => given.attach({ ...self, ...observed }) };
+  const shell = await launchShell({ ...settings, telemetry }, environment, metrics);
   const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
   if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
-  const node = new RunningNode(shell, scope, metrics, environment.neighbours);
+  node = new RunningNode(shell, scope, metrics, environment.neighbours);
   Object.defineProperty(node, WENT_AWAY, {
     value: wentAway.bind(undefined, shell.parts.core.machine, environment.bus),
   });

@@ -1,6 +1,7 @@
 import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { type JobStats, jobStatsOf } from "../../kernel/telemetry/job-stats.ts";
 import { withoutPollution } from "../../kernel/validation/strict-object.ts";
+import { STREAM_METRICS } from "../web/stream-metrics.ts";
 import { addCallMetrics } from "./call-metrics.ts";
 import type { ServiceParts } from "./context.ts";
 import type { WebSockets } from "./sessions/websocket.ts";
@@ -39,6 +40,11 @@ export function createMetrics(
   addLeases(parts, gauge, counter);
   addObjects(parts, gauge, counter);
   addSingletons(parts, gauge, counter);
+  for (const metric of STREAM_METRICS) {
+    const name = metric.name.replace(".", "_") + (metric.unit === "By" ? "_bytes" : "");
+    const add = "isTotal" in metric ? counter : gauge;
+    add(name, metric.help, () => parts.node.stats().streams?.[metric.field] ?? 0);
+  }
   addCallMetrics(registry, () => parts.node.stats());
   addHttp(parts, webSockets, gauge, counter);
   return registry;

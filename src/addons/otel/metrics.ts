@@ -1,7 +1,10 @@
 import type { Meter, ObservableResult } from "@opentelemetry/api";
+import type { StreamStats } from "../../index.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { sumOf } from "../../kernel/telemetry/gauges.ts";
 import type { MetricName, TelemetryNode } from "../../kernel/telemetry/telemetry.ts";
 import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry/telemetry.ts";
+import { STREAM_METRICS } from "../web/stream-metrics.ts";
 
 const INSTRUMENTS: Readonly<Record<MetricName, readonly [unit: "s" | "{call}", description: string]>> = {
   calls: ["{call}", "Calls that this node made, by target"],
@@ -34,21 +37,42 @@ export function openSeries(
   return (ms) => histogram.record(ms / 1_000, labels);
 }
 
-/** The nodes that report to each meter. They share one callback, because observations with equal labels replace each other. */
-const nodesOfMeters = new WeakMap<Meter, Set<TelemetryNode>>();
+/** `launch` adds `streams`. */
+type ObservedNode = TelemetryNode & { streams?(): StreamStats | undefined };
+
+/** The nodes of a meter share its callbacks, because observations with equal labels replace each other. */
+const observers = new WeakMap<Meter, ReturnType<typeof createObserver>>();
 
 /** Returns the function that ends the observation. */
-export function observeMailboxes(meter: Meter, node: TelemetryNode): () => void {
-  const nodes = getOrCreate(nodesOfMeters, meter, () => {
-    const created = new Set<TelemetryNode>();
-    const description = "Size of the arguments of calls that have not begun";
-    meter
-      .createObservableGauge("rollcall.object.mailbox", { unit: "By", description })
-      .addCallback((result) => observe(created, result));
-    return created;
-  });
+export function observeNode(meter: Meter, node: ObservedNode): () => void {
+  const { nodes, stopped } = getOrCreate(observers, meter, () => createObserver(meter));
   nodes.add(node);
-  return () => void nodes.delete(node);
+  return () => {
+    nodes.delete(node);
+    for (const field of ["items", "failed"] as const) stopped[field] += node.streams?.()?.[field] ?? 0;
+  };
+}
+
+function createObserver(meter: Meter) {
+  const nodes = new Set<ObservedNode>();
+  // A counter must not go down when a node stops.
+  const stopped = { items: 0, failed: 0 };
+  const description = "Size of the arguments of calls that have not begun";
+  meter
+    .createObservableGauge("rollcall.object.mailbox", { unit: "By", description })
+    .addCallback((result) => observe(nodes, result));
+  for (const metric of STREAM_METRICS) {
+    const create = "isTotal" in metric ? "createObservableCounter" : "createObservableGauge";
+    const instrument = meter[create](`rollcall.${metric.name}`, {
+      unit: metric.unit,
+      description: metric.help,
+    });
+    instrument.addCallback((result) => {
+      const running = sumOf(nodes, (node) => node.streams?.()?.[metric.field] ?? 0);
+      result.observe(running + ("isTotal" in metric ? stopped[metric.field] : 0));
+    });
+  }
+  return { nodes, stopped };
 }
 
 function observe(nodes: Iterable<TelemetryNode>, result: ObservableResult): void {

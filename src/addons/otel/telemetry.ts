@@ -2,7 +2,7 @@ import { type MeterProvider, metrics, type TracerProvider, trace } from "@opente
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import type { Telemetry } from "../../kernel/telemetry/telemetry.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
-import { observeMailboxes, openSeries } from "./metrics.ts";
+import { observeNode, openSeries } from "./metrics.ts";
 import { resume, startSpan } from "./spans.ts";
 
 /** The options of `openTelemetry`. */
@@ -39,7 +39,7 @@ export function openTelemetry(options?: OpenTelemetryOptions): Telemetry {
         startSpan: (operation, parent) => startSpan(tracer, node, operation, parent),
         resume,
         series: (metric, labels) => openSeries(meter, metric, labels),
-        detach: observeMailboxes(meter, node),
+        detach: observeNode(meter, node),
       };
     },
   };

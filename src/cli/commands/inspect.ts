@@ -46,11 +46,20 @@ export const addInspect: AddCommand = (program, done) => {
   addExamples(command, ["inspect", "inspect web-1 --limit 3", "inspect --window-ms 5000 --json"]);
 };
 
-function tablesOf({ broadcasts, busiest, counts, mailboxes, running, stalls }: Inspection): string[] {
+function tablesOf({
+  broadcasts,
+  busiest,
+  counts,
+  mailboxes,
+  running,
+  stalls,
+  streams = [],
+}: Inspection): string[] {
   const owner = ["node", "kind", "label", "key", "topic", "names", "groups", "pid"] as const;
   return [
     table("Longest running callbacks", running, ["ms", "callback", ...owner]),
     table("Fullest mailboxes", mailboxes, ["queued", "bytes", ...owner]),
+    table("Fullest streams", streams, ["bytes", "readers", "node", "names", "groups", "pid"]),
     table("Busiest processes", busiest, ["ms", "runs", ...owner]),
     table("Most numerous processes, each with one example", counts, ["count", ...owner]),
     table("Busiest topics and groups, by sender", broadcasts, [

@@ -84,3 +84,15 @@ test("`inspect` selects a node, limits rows, and refuses wrong flags", async () 
   for (const flag of ["--limit=101", "--window-ms=10001", "--timeout-ms=0"])
     expect((await run(flag)).code).toBe(2);
 });
+
+test("`inspect` lists streams", async () => {
+  await using shop = await SingleNodeCluster.open();
+  const stream = shop.node.streams.spawn([1, 2]);
+  await shop.node.names.register("export", stream);
+  await shop.node.streams.read(stream).next();
+  const { stdout } = await rollcallInProcess(["inspect", "--window-ms", "0"], shop.variables);
+  expect(topOf(stdout, "Fullest streams")).toEqual([
+    ["BYTES", "READERS", "NODE", "NAMES", "PID"],
+    [`${shop.node.stats().streams?.bytes}`, "1", "web-1", "export", stream.pid],
+  ]);
+});

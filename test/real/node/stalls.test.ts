@@ -135,3 +135,16 @@ test("a stall is found in a backlog of fast messages", async () => {
   await node.call(process, 0);
   expect(await stalls()).toMatchObject([{ label: "block" }]);
 });
+
+test("a stall names the stream whose source caused it", async () => {
+  const { block, node, stalls, warnings } = await start();
+  const stream = node.streams.spawn(async function* () {
+    await node.names.waitFor("export");
+    yield 1;
+    block(2_000);
+  });
+  await node.names.register("export", stream);
+  for await (const item of node.streams.read(stream)) expect(item).toBe(1);
+  for (const rows of [await stalls(), warnings])
+    expect(rows).toMatchObject([{ label: "stream", pid: stream.pid, names: ["export"] }]);
+});

@@ -232,3 +232,26 @@ test("the total of messages counts each broadcast once", () =>
       clients: [{ count: 1 }],
     });
   }));
+
+test("inspect() lists streams by their bytes, and not their waiting readers", () =>
+  inCluster(async (a, b, sim) => {
+    const small = a.streams.spawn(["secret"]);
+    const large = b.streams.spawn(async function* () {
+      yield "secret".repeat(100);
+      await hang();
+    });
+    await b.names.register("answer", large);
+    for (const node of [a, b]) node.streams.read(large.pid, { start: 1 }).next().catch(idle);
+    await sim.sleep(20_000);
+    const result = await a.inspect();
+    expect(result).toMatchObject({ running: [], mailboxes: [], busiest: [], stalls: [] });
+    expect(result.streams).toMatchObject([
+      { node: b.id, pid: large.pid, names: ["answer"], readers: 2, bytes: b.stats().streams?.bytes },
+      { node: a.id, pid: small.pid, names: [], readers: 0, bytes: a.stats().streams?.bytes },
+    ]);
+    expect(summary(result.counts, "count")).toEqual(["process stream 1", "process stream 1"]);
+    expect(JSON.stringify(result)).not.toContain("secret");
+    expect((await a.inspect({ limit: 1 })).streams).toHaveLength(1);
+    for (const stream of [small, large]) stream.exit();
+    expect((await a.inspect()).streams).toEqual([]);
+  }));

@@ -47,6 +47,7 @@ const inspect = endpoint({
       ...audience,
       count: number,
     }),
+    streams: list("The fullest streams", { ...inspected, readers: number, bytes: number }).optional(),
     stalls: list("Callbacks that blocked the event loop", { ...callback, agoMs: number }),
   }),
 });

@@ -13,7 +13,7 @@ import { createElement, element, reconcile, setParts, setText } from "./dom.js";
 import { refreshWhileOpen } from "./open-rows.js";
 
 /**
- * @typedef {Record<"ms" | "agoMs" | "queued" | "bytes" | "runs" | "count", number> & { node: string, names?: string[], groups?: string[],
+ * @typedef {Record<"ms" | "agoMs" | "queued" | "bytes" | "readers" | "runs" | "count", number> & { node: string, names?: string[], groups?: string[],
  *   key?: string | string[] } & Partial<Record<"kind" | "label" | "callback" | "topic" | "group" | "scope" | "pubsub", string>>} Row
  * @typedef {readonly [list: string, title: string, figureOf: (row: Row) => string]} Section
  */
@@ -32,6 +32,7 @@ const SECTIONS = [
     "Blocked the event loop",
     (row) => `${formatLatency(row.ms)} · ${formatDuration(row.agoMs)} ago`,
   ],
+  ["streams", "Fullest streams", (row) => `${formatBytes(row.bytes)} · ${pluralize(row.readers, "reader")}`],
   ["broadcasts", "Most broadcasts in one second", ({ count }) => count.toLocaleString("en")],
   ["counts", "Most numerous", ({ count }) => count.toLocaleString("en")],
   ["busiest", "Busiest in one second", ({ ms, runs }) => `${formatLatency(ms)} · ${pluralize(runs, "run")}`],

@@ -13,6 +13,7 @@ const PACKAGES = [
     ...manifest.optionalDependencies,
     ...manifest.peerDependencies,
   }),
+  "@modelcontextprotocol/sdk",
   "@nats-io/transport-node",
   "@opentelemetry/sdk-trace-node",
   "esbuild",

@@ -1,12 +1,14 @@
 // Runs each sub-path in a project with the newest packages, plain and minified: `run.ts [ARCHIVE | BUILT_CHECKOUT]`.
 import { deepStrictEqual } from "node:assert";
 import { execFile } from "node:child_process";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import manifest from "../../package.json" with { type: "json" };
 import { TEST_PATH } from "../../scripts/test-needs.ts";
+import { codeOf } from "../support/docs/doc-reader.ts";
+import { freePort } from "../support/network/free-port.ts";
 import { NatsServer } from "../support/servers/nats-server.ts";
 import { PostgresServer } from "../support/servers/postgres-server.ts";
 import { RedisServer } from "../support/servers/redis-server.ts";
@@ -65,15 +67,34 @@ async function runChecks(title: string, checks: readonly Check[], flags?: readon
     const label = `${program}${server === undefined ? "" : ` ${server}`} (${title})`;
     const file = join(flags === undefined ? project : cwd, program);
     const words = [file, nats.url, ...(server === undefined ? [] : [server, addresses[server]])];
-    try {
+    await report(label, async () => {
       if (flags !== undefined) await minify(project, program, file, flags);
       const options = { cwd, timeout: PROGRAM_MS, killSignal: "SIGKILL", maxBuffer: OUTPUT_BYTES } as const;
       deepStrictEqual(JSON.parse((await run(process.execPath, words, options)).stdout), expected);
-      console.log(`ok ${label}`);
-    } catch (error) {
-      process.exitCode = 1;
-      console.log(`FAILED ${label}\n${String(error).slice(-SHOWN_CHARACTERS)}`);
-    }
+    });
+  }
+}
+
+/** Runs the last section of the guide with the official MCP SDK, on three nodes. */
+async function checkMcp(): Promise<void> {
+  const { files } = codeOf(await readFile("docs/guides/stream-an-answer.md", "utf8"));
+  for (const name of ["sessions.mjs", "mcp.mjs"])
+    await writeFile(join(project, name), files.find((code) => code.startsWith(`// ${name}`)) ?? "");
+  await using nats = await NatsServer.start();
+  const ports = [await freePort(), await freePort(), await freePort()].map(String);
+  const words = ["mcp-client.mjs", nats.url, ...ports];
+  const { stdout } = await run(process.execPath, words, { cwd: project, timeout: PROGRAM_MS });
+  const heard = ports.flatMap(() => [1, "Your name?", "Hello, Ann"]);
+  deepStrictEqual(JSON.parse(stdout), { heard, afterEnd: 404 });
+}
+
+async function report(label: string, check: () => Promise<void>): Promise<void> {
+  try {
+    await check();
+    console.log(`ok ${label}`);
+  } catch (error) {
+    process.exitCode = 1;
+    console.log(`FAILED ${label}\n${String(error).slice(-SHOWN_CHARACTERS)}`);
   }
 }
 
@@ -90,6 +111,7 @@ const project = join(folder, "project");
 try {
   console.log(await installProject(project, resolve(process.argv[2] ?? ".")));
   deepStrictEqual(await uncheckedSubPaths(), ["./package.json"]);
+  await report("mcp.mjs of the guide", checkMcp);
   const withRedis = CHECKS.filter(([, , server]) => server === "redis");
   await Promise.all([
     runChecks("plain", CHECKS),

@@ -18,8 +18,8 @@ import { NatsServer } from "../../support/servers/nats-server.ts";
 import { PostgresServer } from "../../support/servers/postgres-server.ts";
 
 let archive: PackedArchive;
-/** `frameworks.test.ts` follows the one page that needs an install from the registry. */
-const followed = new Set(["docs/guides/frameworks.md"]);
+/** These pages have test files of their own, because they need the registry or a browser. */
+const followed = new Set(["docs/guides/frameworks.md", "docs/guides/stream-an-answer.md"]);
 
 beforeAll(async () => {
   archive = await PackedArchive.create();

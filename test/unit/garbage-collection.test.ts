@@ -292,9 +292,9 @@ test.each(["done", "throw", "break", "abort", "cancel", "exit"])(
     }),
 );
 
-test("a lingering stream frees its former readers", () =>
+test("a lingering stream frees its source and its former readers", () =>
   expectFreed(async ({ a, b, keep, track }) => {
-    const { pid } = keep(a.streams.spawn([1, 2], { lingerMs: Number.POSITIVE_INFINITY }));
+    const { pid } = keep(a.streams.spawn(track("source", [1, 2]), { lingerMs: Number.POSITIVE_INFINITY }));
     for (const node of [a, b]) for await (const _ of track("reader", node.streams.read(pid))) break;
   }));
 

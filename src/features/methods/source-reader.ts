@@ -53,6 +53,8 @@ export class SourceReader {
         if (this.#isClosed) break;
         if (done === true) {
           stopped = Promise.resolve();
+          // Releases the source, which `stop` refers to.
+          this.#closed.resolve();
           return true;
         }
         this.#sink.push(value);
@@ -117,9 +119,10 @@ function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
       yield* source as Iterable<unknown>;
     })();
   }
-  if (typeof source.destroy !== "function" || typeof source.on !== "function") return iterator;
+  if (typeof source.on !== "function") return iterator;
   // The iterator throws the stream's error. One that comes after the reader has left must not end the program.
   source.on("error", () => undefined);
+  if (typeof source.destroy !== "function") return iterator;
   return {
     next: () => iterator.next(),
     return: async () => {

@@ -10,6 +10,7 @@ import type { Monitor } from "../../node/types.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import { SourceReader } from "../methods/source-reader.ts";
+import type { FlushTimer } from "./flush-timer.ts";
 import { ItemBuffer } from "./item-buffer.ts";
 import {
   type Batch,
@@ -29,6 +30,7 @@ const MAX_BATCH_BYTES = 256 * 1024;
 export interface StreamContext {
   readonly parts: NodeParts;
   readonly budget: ByteBudget;
+  readonly flushTimer: FlushTimer;
   readonly counts: { items: number; failed: number; pulls: number };
   /** Resumes all sources once the budget has room again. */
   waitForMemory(): void;
@@ -59,7 +61,7 @@ export class StreamProcess {
   readonly #batchBytes: number;
   /** Undefined while the source runs. */
   #end: "done" | "cancelled" | { readonly error: unknown } | undefined;
-  /** The bytes that were pushed for waiting readers since the last flush. Above 0, a flush is due at the end of the turn. */
+  /** The bytes that were pushed for waiting readers since the last flush. Above 0, a flush is due. */
   #newBytes = 0;
 
   constructor(
@@ -83,6 +85,7 @@ export class StreamProcess {
       hasRoom: () => {
         if (this.buffer.makeRoom(this.#waiting.size > 0)) return true;
         if (!context.budget.hasRoom(0)) context.waitForMemory();
+        if (this.#newBytes > 0) this.#flush();
         return false;
       },
       onError: (error) => this.#fail(error),
@@ -99,8 +102,11 @@ export class StreamProcess {
 
   /** Reads the source to its end. Never rejects. */
   async run(source: StreamSource<unknown>): Promise<void> {
+    const { activity } = this.#context.parts.core.callbacks;
+    const { signal } = this.#controller;
     try {
-      const items = typeof source === "function" ? source({ signal: this.#controller.signal }) : source;
+      const items =
+        typeof source === "function" ? activity.step(this.process, () => source({ signal })) : source;
       if (await this.#source.read(isThenable(items) ? await items : items, this.process))
         this.#end ??= "done";
     } catch (error) {
@@ -176,17 +182,17 @@ export class StreamProcess {
     return new Promise((answer) => {
       reader.pulls.push(answer);
       this.#waiting.add(reader);
-      this.#serve(reader);
+      if (reader.pulls.length === 1) this.#serve(reader);
       this.resume();
     });
   }
 
   #push(item: unknown): void {
-    const { counts, parts } = this.#context;
+    const { counts, flushTimer, parts } = this.#context;
     const bytes = this.buffer.push(Value.encode(item, parts.core.message, "item").bytes);
     counts.items += 1;
     if (this.#waiting.size === 0) return;
-    if (this.#newBytes === 0) parts.runQueue.atEndOfTurn(this.#flush);
+    if (this.#newBytes === 0) flushTimer.add(this.#flush, bytes);
     this.#newBytes += bytes;
     if (this.#newBytes >= this.#batchBytes) this.#flush();
   }

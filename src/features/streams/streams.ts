@@ -15,6 +15,7 @@ import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import type { WaitingOptions, WatchIterator } from "../../runtime/types.ts";
 import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/waiting/wait-options.ts";
 import { isIterable } from "../methods/source-reader.ts";
+import { FlushTimer } from "./flush-timer.ts";
 import { ask, hasLeft } from "./protocol.ts";
 import { StreamIterator } from "./reader.ts";
 import { type StreamContext, StreamProcess } from "./stream-process.ts";
@@ -53,7 +54,13 @@ export class NodeStreams {
     };
     const poll = new Deadline(parts.deadlines, resume, ALWAYS_IDLE);
     const waitForMemory = (): void => void (poll.isSet || poll.set(MEMORY_POLL_MS));
-    this.#context = { parts, budget, counts: { items: 0, failed: 0, pulls: 0 }, waitForMemory };
+    this.#context = {
+      parts,
+      budget,
+      counts: { items: 0, failed: 0, pulls: 0 },
+      waitForMemory,
+      flushTimer: new FlushTimer(parts),
+    };
     exposeGauges(parts.core, (gauges) =>
       gauges.releases({ streamBytes: budget.used, openStreams: this.open.size }),
     );

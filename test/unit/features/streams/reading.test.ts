@@ -1,3 +1,4 @@
+import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { expect, expectTypeOf, test } from "vitest";
 import { defineError, defineService, StreamFailedError } from "../../../../src/index.ts";
@@ -191,3 +192,10 @@ test("above limits.streamBytes, a stream with a reader finishes, and others go o
 test("a program can still define its own error STREAM_FAILED", () => {
   expect(new (defineError("STREAM_FAILED"))()).not.toBeInstanceOf(StreamFailedError);
 });
+
+test("a source that emits its abort as an error does not end the program", () =>
+  inCluster(async ([a], sim) => {
+    const stream = a.streams.spawn(({ signal }) => createInterface(new Readable({ read() {}, signal })));
+    expect(await a.streams.cancel(stream)).toBe(true);
+    await sim.sleep(100);
+  }));

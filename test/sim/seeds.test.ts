@@ -41,6 +41,7 @@ const TIER_CONFIGS: readonly TierConfig[] = [
     folder: "./regressions/liveness/",
     seeds: [0, 2, 73, 241],
   },
+  { name: "streams", subject: "streams", folder: "./regressions/streams/", seeds: 4 },
 ];
 
 /** The seeds are fixed, so that an unrelated edit cannot draw a failing plan. `npm run sim` tries others. */

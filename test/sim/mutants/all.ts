@@ -22,6 +22,7 @@ import { SERVICES } from "./services.ts";
 import { SHELL } from "./shell.ts";
 import { THROWN_ERROR_RULE } from "./simulate.ts";
 import { SMALL_MISTAKES } from "./small-mistakes.ts";
+import { STREAMS } from "./streams.ts";
 import { TABLES } from "./tables.ts";
 import { WIRE } from "./wire.ts";
 
@@ -65,4 +66,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECOVERY,
   ...RECONNECTS,
   ...LIVENESS,
+  ...STREAMS,
 ];

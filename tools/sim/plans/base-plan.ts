@@ -26,6 +26,7 @@ export const FAMILIES_WORKLOAD = "families";
 export const RECOVERY_WORKLOAD = "recovery";
 export const RECONNECTS_WORKLOAD = "reconnects";
 export const LIVENESS_WORKLOAD = "liveness";
+export const STREAMS_WORKLOAD = "streams";
 /** Its plans have the format, and the `workload` field, of lease plans. */
 const LOSSES_WORKLOAD = "losses";
 export const SIMULATION_WORKLOADS = [
@@ -41,6 +42,7 @@ export const SIMULATION_WORKLOADS = [
   RECOVERY_WORKLOAD,
   RECONNECTS_WORKLOAD,
   LIVENESS_WORKLOAD,
+  STREAMS_WORKLOAD,
 ] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
 export type Workload = (typeof SIMULATION_WORKLOADS)[number];

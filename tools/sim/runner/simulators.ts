@@ -88,6 +88,14 @@ import { REQUIRED_SERVICE_COVERAGE_POINTS } from "../services/invariants.ts";
 import { parseServiceTestPlan, SERVICE_SHRINK_STEPS, type ServiceTestPlan } from "../services/plan.ts";
 import { runServiceTestPlan } from "../services/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
+import { REQUIRED_STREAM_COVERAGE_POINTS } from "../streams/invariants.ts";
+import {
+  generateStreamTestPlan,
+  parseStreamTestPlan,
+  STREAM_SHRINK_STEPS,
+  type StreamTestPlan,
+} from "../streams/plan.ts";
+import { runStreamTestPlan } from "../streams/run.ts";
 import { type SimulationResult, simulateSeedOrPlan } from "./run.ts";
 import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
 import type { Simulator } from "./simulator.ts";
@@ -106,7 +114,8 @@ export type SimulatorName =
   | "families"
   | "recovery"
   | "reconnects"
-  | "liveness";
+  | "liveness"
+  | "streams";
 
 interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
@@ -139,6 +148,8 @@ interface SimulatorsByName extends Readonly<Record<SimulatorName, unknown>> {
   readonly reconnects: Simulator<ReconnectTestPlan>;
   /** Whole nodes with lease servers, some of which are busy or silently lose frames. */
   readonly liveness: Simulator<LivenessTestPlan>;
+  /** Streams and their readers, through outages, kills and drains. */
+  readonly streams: Simulator<StreamTestPlan>;
 }
 
 const CLUSTER_SIMULATOR_DEFAULTS = {
@@ -305,6 +316,17 @@ export const SIMULATORS: SimulatorsByName = {
     requiredCoveragePoints: REQUIRED_LIVENESS_COVERAGE_POINTS,
     minSeedsForCoverageCheck: 1_000,
   },
+  streams: {
+    name: "streams",
+    cliArguments: ["--workload", "streams"],
+    runPlan: runStreamTestPlan,
+    generatePlan: generateStreamTestPlan,
+    parsePlan: parseStreamTestPlan,
+    shrinkSteps: STREAM_SHRINK_STEPS,
+    diagramConfig: { ...OBJECT_DIAGRAM_CONFIG, isHiddenInDiagram: () => false },
+    requiredCoveragePoints: REQUIRED_STREAM_COVERAGE_POINTS,
+    minSeedsForCoverageCheck: 1_000,
+  },
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
@@ -315,6 +337,7 @@ export function callWithNamedSimulator<T>(
   if (name === "recovery") return use(SIMULATORS.recovery);
   if (name === "reconnects") return use(SIMULATORS.reconnects);
   if (name === "liveness") return use(SIMULATORS.liveness);
+  if (name === "streams") return use(SIMULATORS.streams);
   if (name === "moves") return use(SIMULATORS.moves);
   if (name === "sends") return use(SIMULATORS.sends);
   if (name === "families") return use(SIMULATORS.families);

@@ -7,7 +7,6 @@ import {
   defineObject,
   defineService,
   type Pid,
-  type Stream,
   type StreamPid,
 } from "../../../src/index.ts";
 

@@ -122,7 +122,7 @@ function fileRow(isDistant: boolean) {
     unit: "MB a second",
     better: "more",
     unitsPerItem: CHUNK_BYTES / 1e6,
-    rounds: 3,
+    rounds: 5,
     quickAlone: true,
     packages: ["cbor-x@1.6.9"],
     // Moleculer's producer does not wait for its reader, which the server would cut off as a slow consumer.
@@ -161,7 +161,7 @@ export const streamRows: readonly Benchmark[] = [
   {
     name: "stream-file",
     what: "one stream of Buffers of 64 KiB, read in another process",
-    items: { full: 1_000, quick: 4 },
+    items: { full: 4_000, quick: 4 },
     ...fileRow(false),
   },
   {

@@ -1,7 +1,7 @@
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 
-const FLUSH_MS = 4;
+const FLUSH_MS = 10;
 /** A larger item is usually part of a file, whose batches must be full to use a distant link. */
 const MAX_URGENT_BYTES = 4_096;
 

@@ -1,13 +1,21 @@
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
-import { toLatin1 } from "../../kernel/values/value-bytes.ts";
+import { Value } from "../../kernel/values/value.ts";
+import { isBuffer, isBytes, toLatin1 } from "../../kernel/values/value-bytes.ts";
+import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import { ITEM_OVERHEAD_BYTES } from "../methods/source-reader.ts";
-import type { Item } from "./protocol.ts";
+import { type Item, packed } from "./protocol.ts";
 
 const MAX_STRING_BYTES = 512;
 /** What a stream may hold for a waiting reader above `limits.streamBytes`, so that small items still share round trips. */
 const MIN_BUFFER_BYTES = 4_096;
 
-const sizeOf = (item: Item): number => item.length + ITEM_OVERHEAD_BYTES;
+const MIN_CHUNK_BYTES = 48 * 1024;
+
+/** A `Value` is a whole `Batch` with one large byte array. Sending it as it is saves a copy on each node. */
+type Kept = Item | Value;
+
+const sizeOf = (item: Kept): number =>
+  (item instanceof Value ? item.size : item.length) + ITEM_OVERHEAD_BYTES;
 
 /** The latest items of a stream. An item's position is the number of items before it. */
 export class ItemBuffer {
@@ -18,7 +26,7 @@ export class ItemBuffer {
   readonly #maxBytes: number;
   readonly #budget: ByteBudget;
   /** Begins at the position `#offset`. The slots before `first` are empty. */
-  #items: Item[] = [];
+  #items: Kept[] = [];
   #offset = 0;
   /** How many readers need the items from each position on. No position is below `first`. */
   readonly #needed = new Map<number, number>();
@@ -35,15 +43,9 @@ export class ItemBuffer {
     else this.#needed.set(position, readers);
   }
 
-  /** Returns the bytes that the item counts. */
-  push(encoded: Uint8Array): number {
-    // A view would keep the encoder's whole buffer in memory.
-    const item =
-      encoded.length <= MAX_STRING_BYTES
-        ? toLatin1(encoded)
-        : encoded.length < encoded.buffer.byteLength
-          ? encoded.slice()
-          : encoded;
+  /** Returns the bytes that the item counts. @throws InvalidArgumentError, LimitExceededError */
+  push(value: unknown, limit: ByteLimit): number {
+    const item = encode(value, this.end, limit);
     this.#items.push(item);
     this.end += 1;
     this.bytes += sizeOf(item);
@@ -64,17 +66,24 @@ export class ItemBuffer {
   }
 
   /** Returns the items from a position on, until they reach `fullBytes`. Only a single item may exceed `maxBytes`. */
-  read(position: number, fullBytes: number, maxBytes: number): { items: Item[]; isFull: boolean } {
+  read(position: number, fullBytes: number, maxBytes: number): { items: Item[]; isFull: boolean } | Value {
     const from = position - this.#offset;
     let [to, bytes] = [from, 0];
     for (let wireBytes = 0; to < this.#items.length && bytes < fullBytes; to += 1) {
-      const item = this.#items[to] as Item;
+      const item = this.#items[to] as Kept;
+      if (item instanceof Value) {
+        if (to === from) return item;
+        break;
+      }
       // A character can take two bytes on the wire.
       wireBytes += sizeOf(item) + (typeof item === "string" ? item.length : 0);
       if (wireBytes > maxBytes && to > from) break;
       bytes += sizeOf(item);
     }
-    return { items: this.#items.slice(from, to), isFull: bytes >= fullBytes || to < this.#items.length };
+    return {
+      items: this.#items.slice(from, to) as Item[],
+      isFull: bytes >= fullBytes || to < this.#items.length,
+    };
   }
 
   clear(): void {
@@ -83,7 +92,7 @@ export class ItemBuffer {
 
   #dropFirst(): void {
     const index = this.first - this.#offset;
-    const bytes = sizeOf(this.#items[index] as Item);
+    const bytes = sizeOf(this.#items[index] as Kept);
     this.#items[index] = "";
     this.first += 1;
     this.bytes -= bytes;
@@ -92,4 +101,13 @@ export class ItemBuffer {
     this.#items = this.#items.slice(index + 1);
     this.#offset = this.first;
   }
+}
+
+function encode(value: unknown, at: number, limit: ByteLimit): Kept {
+  if (isBytes(value) && value.length >= MIN_CHUNK_BYTES && sizeOf(value) <= limit.bytes)
+    return packed({ at, items: [{ bytes: value, isBuffer: isBuffer(value) }], next: "more" });
+  const { bytes } = Value.encode(value, limit, "item");
+  if (bytes.length <= MAX_STRING_BYTES) return toLatin1(bytes);
+  // A view would keep the encoder's whole buffer in memory.
+  return bytes.length < bytes.buffer.byteLength ? bytes.slice() : bytes;
 }

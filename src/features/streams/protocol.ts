@@ -2,7 +2,8 @@ import { CallFailedError, InvalidArgumentError } from "../../kernel/errors/error
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
 import { monotonicNow, pause } from "../../kernel/time/clock.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
-import { Envelope } from "../../kernel/values/value.ts";
+import { pack } from "../../kernel/values/msgpack.ts";
+import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { Address } from "../../node/types.ts";
@@ -35,19 +36,23 @@ export interface Receipt {
 /** The answer to a pull. Without one, or with an unexpected `at`, the reader opens the stream again. */
 export interface Batch {
   readonly at: number;
-  readonly items: readonly Item[];
+  /** A large byte array comes alone, and is not encoded a second time. */
+  readonly items: readonly (Item | { readonly bytes: Uint8Array; readonly isBuffer: boolean })[];
   /** What follows these items. With `more`, the batch was full. */
   readonly next?: "more" | "done" | "cancelled";
 }
 
 /** How many pulls a reader keeps in flight once it has got a full batch. */
-export const MAX_PULLS = 3;
+export const MAX_PULLS = 12;
 
 /** The promised 10 s, and the time in which two nodes meet again. */
 export const OUTAGE_MS = 11_000;
 export const RETRY_MS = 200;
 /** The most that a stall of this node counts towards an outage. */
 const MAX_STEP_MS = 1_000;
+
+/** Encodes a message without the checks that users' values need. */
+export const packed = (message: Pull | Batch): Value => Value.fromBytes(pack(message));
 
 /** Sends a request that a stream answers at once. @throws InvalidArgumentError if the process is not a stream */
 export async function ask(

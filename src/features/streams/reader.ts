@@ -10,7 +10,7 @@ import {
 } from "../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { FOREVER_MS, pause, untilAborted } from "../../kernel/time/clock.ts";
-import { Envelope, Value } from "../../kernel/values/value.ts";
+import { Value } from "../../kernel/values/value.ts";
 import { fromLatin1 } from "../../kernel/values/value-bytes.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { spawnProcess } from "../../node/core.ts";
@@ -21,7 +21,7 @@ import type { PendingCall } from "../../runtime/calls/pending-calls.ts";
 import { isAnswerBlocked } from "../../runtime/calls/reply.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
-import { ask, type Batch, MAX_PULLS, OUTAGE_MS, type Pull, RETRY_MS, returns } from "./protocol.ts";
+import { ask, type Batch, MAX_PULLS, OUTAGE_MS, packed, RETRY_MS, returns } from "./protocol.ts";
 import type { StreamContext } from "./stream-process.ts";
 
 /** A pull needs no timeout, because the node finds the calls that the bus has lost. */
@@ -92,7 +92,7 @@ export class StreamIterator implements WatchIterator<unknown> {
         for (const item of batch.items) {
           signal.throwIfAborted();
           this.#at += 1;
-          yield Value.fromBytes(typeof item === "string" ? fromLatin1(item) : item).mutableCopy();
+          yield decode(item);
         }
         signal.throwIfAborted();
         if (batch.next === "done") return undefined;
@@ -137,7 +137,7 @@ export class StreamIterator implements WatchIterator<unknown> {
         if (!isOpen) await this.#open(reader);
         this.#stopping.signal.throwIfAborted();
         do this.#pull(reader);
-        while (isOpen && previous?.next === "more" && this.#pulls.length < MAX_PULLS);
+        while (isOpen && previous?.next === "more" && this.#mayPullMore);
         const batch = (await this.#pulls[0]?.promise) as Batch | undefined;
         this.#pulls.shift();
         if (batch?.at === this.#at) return batch;
@@ -162,13 +162,8 @@ export class StreamIterator implements WatchIterator<unknown> {
   }
 
   #pull(reader: Pid): void {
-    const { core, messaging } = this.#parts;
-    const request = Value.encode(
-      new Envelope<Pull>({ stream: "pull", reader, at: this.#at }),
-      core.message,
-      "message",
-    );
-    const call = messaging.begin(this.#address as Pid, request, PULL_WAIT);
+    const request = packed({ stream: "pull", reader, at: this.#at });
+    const call = this.#parts.messaging.begin(this.#address as Pid, request, PULL_WAIT);
     this.#pulls.push(call);
     this.#counts.pulls += 1;
     const onSettled = (): void => {
@@ -179,6 +174,11 @@ export class StreamIterator implements WatchIterator<unknown> {
       // The oldest pull may wait for room that only this one would have made.
       if (this.#pulls.includes(call)) this.#pulls[0]?.cancel();
     });
+  }
+
+  /** Reading ahead must leave most of `limits.pendingCalls` to the program. */
+  get #mayPullMore(): boolean {
+    return this.#pulls.length < MAX_PULLS && this.#counts.pulls < this.#parts.core.limits.pendingCalls / 4;
   }
 
   #cancelPulls(): void {
@@ -209,4 +209,10 @@ export class StreamIterator implements WatchIterator<unknown> {
     const { kind } = (await monitor.down).reason;
     return kind === "shutdown" || kind === "nodeDown" ? new NodeDownError(nodeOfPid(error.pid)) : error;
   }
+}
+
+function decode(item: Batch["items"][number]): unknown {
+  if (typeof item === "string") return Value.fromBytes(fromLatin1(item)).mutableCopy();
+  if (!("bytes" in item)) return Value.fromBytes(item).mutableCopy();
+  return item.isBuffer ? Buffer.from(item.bytes.buffer) : item.bytes;
 }

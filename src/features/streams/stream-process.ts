@@ -12,15 +12,7 @@ import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import { SourceReader } from "../methods/source-reader.ts";
 import type { FlushTimer } from "./flush-timer.ts";
 import { ItemBuffer } from "./item-buffer.ts";
-import {
-  type Batch,
-  MAX_PULLS,
-  type Open,
-  type Pull,
-  type Receipt,
-  type Request,
-  returns,
-} from "./protocol.ts";
+import { MAX_PULLS, type Open, type Pull, packed, type Receipt, type Request, returns } from "./protocol.ts";
 import type { StreamOptions, StreamSource } from "./types.ts";
 
 const FIRST_READER_MS = 30_000;
@@ -78,7 +70,7 @@ export class StreamProcess {
     this.buffer = new ItemBuffer(bufferBytes, context.budget);
     this.#context = context;
     // Batches in flight leave a part of the buffer for resuming.
-    this.#batchBytes = Math.min(MAX_BATCH_BYTES, bufferBytes / (MAX_PULLS + 1));
+    this.#batchBytes = Math.min(MAX_BATCH_BYTES, bufferBytes / (MAX_PULLS + 4));
     this.#source = new SourceReader(core, {
       sourceName: "The source of a stream",
       push: (item) => this.#push(item),
@@ -189,7 +181,7 @@ export class StreamProcess {
 
   #push(item: unknown): void {
     const { counts, flushTimer, parts } = this.#context;
-    const bytes = this.buffer.push(Value.encode(item, parts.core.message, "item").bytes);
+    const bytes = this.buffer.push(item, parts.core.message);
     counts.items += 1;
     if (this.#waiting.size === 0) return;
     if (this.#newBytes === 0) flushTimer.add(this.#flush, bytes);
@@ -208,16 +200,21 @@ export class StreamProcess {
     if (reader.pulls.length === 0) this.#waiting.delete(reader);
   }
 
-  #nextBatch(reader: Reader): Envelope<Batch> | Promise<never> {
+  #nextBatch(reader: Reader): Value | Promise<never> {
     const at = reader.sent;
     const { message, outbox } = this.#context.parts.core;
     const maxBytes = Math.min(message.bytes, outbox.maxBodyBytes / 2);
-    const { isFull, items } = this.buffer.read(at, this.#batchBytes, maxBytes);
+    const found = this.buffer.read(at, this.#batchBytes, maxBytes);
+    if (found instanceof Value) {
+      reader.sent += 1;
+      return found;
+    }
+    const { isFull, items } = found;
     reader.sent += items.length;
     const end = reader.sent < this.buffer.end ? undefined : this.#end;
-    if (typeof end === "string") return new Envelope({ at, items, next: end });
+    if (typeof end === "string") return packed({ at, items, next: end });
     if (items.length === 0) return Promise.reject(end?.error);
-    return new Envelope(isFull ? { at, items, next: "more" } : { at, items });
+    return packed(isFull ? { at, items, next: "more" } : { at, items });
   }
 
   #fail(error: unknown): void {

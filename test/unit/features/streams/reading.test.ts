@@ -10,6 +10,7 @@ const VALUES = [
   { a: [1n] },
   new Map([[1, new Date(0)]]),
   Buffer.alloc(70_000, 200),
+  new Uint8Array(50_000).fill(1),
   new Uint8Array(500).fill(255),
   "x".repeat(524_000),
 ];

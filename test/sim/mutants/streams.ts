@@ -81,6 +81,6 @@ export const STREAMS: readonly Mutant[] = [
     tier: "streams",
     edits: [{ file: "src/api/drain-members.ts", find: "streams.hasWork", replace: "false" }],
     detectedBy: [INVARIANT_DRAIN_WAITS],
-    seeds: 100,
+    seeds: 500,
   },
 ];

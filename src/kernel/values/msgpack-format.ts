@@ -10,24 +10,8 @@ export function asPlain(bytes: Uint8Array): Uint8Array {
   return bytes.constructor === Uint8Array ? bytes : plainView(bytes);
 }
 
-/**
- * Returns the end offset of the value that begins at `start`, and rejects anything that `pack` does not write. This must run
- * before msgpackr, which trusts its input: it compiles functions from record keys, follows offsets, and allocates by the lengths
- * in headers.
- */
+/** Returns the end offset of the value that begins at `start`, and rejects anything that `pack` does not write. */
 export function skipValue(bytes: Uint8Array, start: number): number {
-  return Math.abs(scan(bytes, start));
-}
-
-/**
- * Like `skipValue`, but the result is negated if the value has a part that msgpackr may misread:
- *
- * - `undefined`. It is an extension, and the program can replace those for all users of msgpackr with `addExtension`.
- * - A string of 32 bytes or more that starts with U+FEFF. Without its native addon, msgpackr drops this character.
- * - A string with the header `STR_32`, which may have lone surrogates.
- */
-export function scan(bytes: Uint8Array, start: number): number {
-  let sign = 1;
   const end = bytes.length;
   let position = start;
   let pending = 1;
@@ -46,23 +30,15 @@ export function scan(bytes: Uint8Array, start: number): number {
       if (size > end - position) throw size === REFUSED ? unsupportedType(token) : truncatedError();
       const head = position;
       position += size;
-      if (token === UNDEFINED) {
-        if (bytes[head] !== 0) throw unsupportedType(token);
-        sign = -1;
-      }
+      if (token === UNDEFINED && bytes[head] !== 0) throw unsupportedType(token);
       if (token < 0xc4 || (token > 0xc6 && token < 0xd9)) continue;
       const length = readLength(bytes, head, size);
-      if (token === STR_32 || (bytes[position] === 0xef && isTextWithBom(bytes, token, position))) sign = -1;
       if (token < 0xdc) position += length;
       else pending += token < 0xde ? length : length * 2;
     }
   }
   if (position > end) throw truncatedError();
-  return sign * position;
-}
-
-function isTextWithBom(bytes: Uint8Array, token: number, at: number): boolean {
-  return token >= 0xd9 && token < 0xdc && bytes[at + 1] === 0xbb && bytes[at + 2] === 0xbf;
+  return position;
 }
 
 /** Reads a big-endian unsigned integer of 1, 2 or 4 bytes. */

@@ -20,8 +20,7 @@ const ENCODED_UNDEFINED = Uint8Array.of(UNDEFINED, 0, 0);
 const CHAR_CODE_BUFFERS = Array.from({ length: 32 }, (_, length) => Array.from({ length }, () => 0));
 
 /**
- * Decodes the consecutive MessagePack values that fill `bytes`, with the same results as `unpack`. That function must validate
- * all bytes before the library may read them. This one needs a single pass.
+ * Decodes the consecutive MessagePack values that fill `bytes`, with the same results as `unpack`.
  *
  * @throws MalformedError for any invalid input. No other error is thrown, and memory and time are linear in the input size.
  */
@@ -32,8 +31,13 @@ export function readTuples(bytes: Uint8Array): unknown[] {
   return values ?? [];
 }
 
-/** Decodes one value, which must span all of `bytes`. */
-export function readOne(bytes: Uint8Array): unknown {
+/**
+ * Decodes one value, which must span all of `bytes`. Byte arrays in the result are views of `bytes`. Strings are copies: as slices of
+ * one long string, each would keep the others in memory.
+ *
+ * @throws MalformedError and no other error, for any input. Memory and time are proportional to the input's length.
+ */
+export function unpack(bytes: Uint8Array): unknown {
   const reader = new TupleReader(bytes, false);
   const value = reader.read(0);
   if (!reader.isDone) throw new MalformedError("bytes after the end of a value");
@@ -168,7 +172,7 @@ class TupleReader {
   }
 }
 
-/** Converts a map key to a string in the same way as msgpackr. */
+/** Converts a map key to a string in the same way as msgpackr, which older releases use. */
 function asKey(key: unknown): string {
   if (typeof key === "object" && key !== null) throw new MalformedError("a key that is not a string");
   return key === "__proto__" ? "__proto_" : String(key);

@@ -29,10 +29,7 @@ const { utf8Write } = Buffer.prototype as Buffer & {
   utf8Write(text: string, offset: number, length: number): number;
 };
 
-/**
- * Encodes the same bytes as msgpackr, except that it keeps lone surrogates. That library cannot write for us, because all its
- * users in a program share one output buffer and one list of extensions.
- */
+/** Encodes the same bytes as msgpackr, with which older releases read them, except that it keeps lone surrogates. */
 export class TupleWriter {
   #bytes = Buffer.alloc(0);
   #buffer = this.#bytes.buffer;

@@ -137,8 +137,7 @@ test("importing the package loads few files, and neither zod nor the nats client
   expect(filesOf("rollcall").length).toBeLessThan(60);
   expect(filesOf("nats").length).toBeLessThan(10);
   const others = files.filter((file) => !/^(rollcall|nats|nkeys\.js|tweetnacl)\//.test(file));
-  // Only msgpackr and the loaders of its native addon may remain.
-  expect(others.filter((file) => !/msgpackr|^node-gyp-build|^detect-libc/.test(file))).toEqual([]);
+  expect(others).toEqual([]);
 });
 
 test("the bundle keeps the names of classes and functions, also in stack traces", async () => {

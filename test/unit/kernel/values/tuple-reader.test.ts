@@ -2,7 +2,7 @@ import { deepStrictEqual } from "node:assert";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
-import { pack, readValue, unpack } from "../../../../src/kernel/values/msgpack.ts";
+import { pack, skipValue, unpack } from "../../../../src/kernel/values/msgpack.ts";
 import { readTuples } from "../../../../src/kernel/values/tuple-reader.ts";
 import { anyTuples, EDGES, library, tupleOfSize } from "./tuples.ts";
 
@@ -25,7 +25,7 @@ test("only messages share their empty lists and undefined metadata", () => {
     return first.map((item, index) => item === second[index]);
   };
   expect(sharedBy(() => readTuples(bytes)[0])).toEqual([true, true, false, false]);
-  expect(sharedBy(() => readValue(bytes))).toEqual([false, false, false, false]);
+  expect(sharedBy(() => unpack(bytes))).toEqual([false, false, false, false]);
 });
 
 test("tuple reader refuses a truncated tuple, even if the underlying buffer holds the missing bytes", () => {
@@ -51,6 +51,15 @@ test("tuple reader throws only MalformedError on arbitrary bytes", () => {
 });
 
 test("the custom MessagePack decoder agrees with the MessagePack library on valid and corrupted input", () => {
+  const skip = (bytes: Uint8Array) => {
+    if (skipValue(bytes, 0) !== bytes.length) throw new MalformedError("bytes after the end of a value");
+    // The library also refuses some keys.
+    try {
+      return library.unpack(bytes);
+    } catch {
+      return MalformedError;
+    }
+  };
   const outcome = (read: typeof unpack, bytes: Uint8Array): unknown => {
     try {
       return read(bytes);
@@ -58,18 +67,18 @@ test("the custom MessagePack decoder agrees with the MessagePack library on vali
       return (error as Error).constructor;
     }
   };
-  for (const bytes of anyTuples(1_000).map(pack)) deepStrictEqual(readValue(bytes), library.unpack(bytes));
+  for (const bytes of anyTuples(1_000).map(pack)) deepStrictEqual(unpack(bytes), library.unpack(bytes));
   const packed = pack({ id: [1, -2, undefined, 0.5], at: { n: null } });
   for (let index = 0; index < packed.length; index += 1)
     for (const byte of [0x00, 0x80, 0x90, 0xa0, 0xc0, 0xc1, 0xd4, 0xd6]) {
       const changed = new Uint8Array(packed).fill(byte, index, index + 1);
       const isRefused = (read: typeof unpack) => outcome(read, changed) === MalformedError;
-      expect(isRefused(readValue), `byte ${index} is ${byte}`).toBe(isRefused(unpack));
+      expect(isRefused(unpack), `byte ${index} is ${byte}`).toBe(isRefused(skip));
     }
 });
 
 test("a decoded key __proto__ does not change the object's prototype", () => {
   const bytes = Uint8Array.of(0x81, 0xa9, ...Buffer.from("__proto__"), 0x80);
-  for (const value of [readValue(bytes), readValue(bytes)])
+  for (const value of [unpack(bytes), unpack(bytes)])
     expect(Object.getPrototypeOf(value)).toBe(Object.prototype);
 });

@@ -6,7 +6,7 @@ import { readState } from "../../../../src/features/objects/states/state-from-js
 import { writeState } from "../../../../src/features/objects/states/state-to-json.ts";
 import { MalformedError } from "../../../../src/kernel/errors/malformed.ts";
 import { readRecentText } from "../../../../src/kernel/values/decoded-text-cache.ts";
-import { pack, readValue, unpack } from "../../../../src/kernel/values/msgpack.ts";
+import { pack, unpack } from "../../../../src/kernel/values/msgpack.ts";
 import { readTuples } from "../../../../src/kernel/values/tuple-reader.ts";
 import { TupleWriter } from "../../../../src/kernel/values/tuple-writer.ts";
 import { Envelope, Value } from "../../../../src/kernel/values/value.ts";
@@ -180,8 +180,8 @@ describe("a shortcut agrees with the general path", () => {
       .flatMap((token) => tails.map((tail) => Uint8Array.of(token, ...tail)))
       .filter((bytes) => {
         const general = outcome(() => unpack(bytes));
-        const read = [outcome(() => readValue(bytes))];
-        if (general !== MalformedError) read.push(new PackedReader(bytes).value());
+        if (general === MalformedError) return false;
+        const read = [library.unpack(new Uint8Array(bytes)), new PackedReader(bytes).value()];
         return !read.every((value) => isDeepStrictEqual(value, general));
       });
     expect(wrong).toEqual([]);

@@ -189,6 +189,7 @@ describe.concurrent("faults", () => {
     a.io.to(guest.socket.id).emit("say", "back");
     await receivedFrom(a, guest);
     expect(guest.heard.filter((text) => text !== "may be lost")).toEqual(["before", "back"]);
+    expect(a.errors).toMatchObject([{ code: "LIMIT_EXCEEDED", limit: "peerTimeoutMs" }]);
     expect(adapterOf(a.io).socketCount()).toBe(1);
   });
 });

@@ -1,7 +1,7 @@
 import { embeddedBus } from "../bus/embedded/bus.ts";
 import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
-import { splitServers } from "../clients/nats/address.ts";
+import { splitServers } from "../clients/options.ts";
 import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
 import { readTlsVariables } from "./tls-variables.ts";
 

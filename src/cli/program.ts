@@ -3,6 +3,7 @@ import { inspect } from "node:util";
 import { Command, CommanderError } from "commander";
 import { readVariable } from "../kernel/environment/variables.ts";
 import { describeValue } from "../kernel/errors/describe-value.ts";
+import { logLevelOf } from "../kernel/logging/logger.ts";
 import { type AddCommand, withClusterFlags } from "./command.ts";
 import { addCall } from "./commands/call.ts";
 import { addCompletion } from "./commands/completion.ts";
@@ -88,7 +89,7 @@ export async function run(args: readonly string[]): Promise<number> {
     // `main` prints a readable message for a missing package.
     if ((error as NodeJS.ErrnoException).code === "ERR_MODULE_NOT_FOUND") throw error;
     process.stderr.write(`rollcall: ${escapeText(describeError(error))}\n`);
-    if (readVariable(process.env, "LOG_LEVEL") === "debug" && error instanceof Error)
+    if (logLevelOf(readVariable(process.env, "LOG_LEVEL")) === "debug" && error instanceof Error)
       process.stderr.write(`${inspect(error, { depth: 5 }).split("\n").map(escapeText).join("\n")}\n`);
     return exitCodeOf(error);
   }

@@ -64,3 +64,14 @@ export function withoutHostName<E>(error: E): E | Error {
 export function messageWithoutValue(error: unknown): string {
   return messageOf(error).replace(/\. Received .*/s, "");
 }
+
+/** Splits a list of addresses at commas and spaces, and skips empty entries. A space before an address's `@` is part of its login. */
+export function splitServers(text: string): readonly string[] {
+  // A bare word after a URL stays a typing error. The next server needs a scheme or a port there.
+  const split = (part: string): string[] =>
+    part.split(part.includes("://") ? /\s(?![^@]*@)(?=\S+:\d)/ : /\s(?![^@]*@|\s*:\d+$)/);
+  return text
+    .split(/,|\s(?=[a-z]+:\/\/)/i)
+    .flatMap(split)
+    .flatMap((part) => part.trim() || []);
+}

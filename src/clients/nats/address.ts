@@ -1,7 +1,7 @@
 import { isIP, isIPv6 } from "node:net";
 import { domainToASCII } from "node:url";
 import { HIDDEN } from "../../kernel/errors/describe-value.ts";
-import { mayBeSecret } from "../options.ts";
+import { mayBeSecret, splitServers } from "../options.ts";
 
 /** A NATS server as users write it: `host`, `host:port`, `nats://user:pass@host:port`, `tls://…`, IPv6 with or without brackets. */
 export interface ServerAddress {
@@ -38,21 +38,15 @@ export function parseAddress(text: string): ServerAddress | undefined {
 }
 
 /**
- * Parses one address or a comma-separated list, as the official NATS clients do. Skips empty entries.
+ * Parses one address or a list, as the official NATS clients do. Skips empty entries.
  *
  * @throws AddressFault
  */
 export function readAddresses(text: string): readonly ServerAddress[] {
   // A password may contain a comma too, so first try a string with at most one `@` as a single address.
-  const isOne = text.split("@").length <= 2 ? parseAddress(text) : undefined;
-  if (isOne !== undefined) return [isOne];
-  const parts = text.split(",").filter((part) => part.trim() !== "");
-  return parts.map(readAddress);
-}
-
-/** Splits the value of `NATS_URL` at its commas. Skips empty entries, as the official NATS clients do. */
-export function splitServers(text: string): readonly string[] {
-  return text.split(",").flatMap((part) => (part.trim() === "" ? [] : [part.trim()]));
+  const isOne =
+    text.split("@").length <= 2 && !/\s\w+:\/\//.test(text.trim()) ? parseAddress(text) : undefined;
+  return isOne === undefined ? splitServers(text).map(readAddress) : [isOne];
 }
 
 /**

@@ -8,8 +8,6 @@ export const wholeNumber = (min: number, max: number) =>
     .transform(Number)
     .refine((value) => value >= min && value <= max);
 
-export const commaList = z.string().transform((text) => text.split(",").map((part) => part.trim()));
-
 /** Returns the value of an environment variable, or of the command-line flag that overrides it. */
 export type ReadValue = (name: string) => string | undefined;
 

@@ -31,6 +31,7 @@ export function isNotPrepared(error: unknown): boolean {
   );
 }
 
+/** Also true if its schema is missing. */
 export function isTableMissing(error: unknown): boolean {
-  return codeOf(error) === "42P01";
+  return codeOf(error) === "42P01" || codeOf(error) === "3F000";
 }

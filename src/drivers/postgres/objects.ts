@@ -8,6 +8,7 @@ import type {
   ObjectStore,
   StoreRequest,
 } from "../../features/objects/store.ts";
+import { withDelayReason } from "../../features/objects/stores/delay-reason.ts";
 import {
   checkType,
   decodeKey,
@@ -19,14 +20,13 @@ import { withLocation } from "../../features/objects/stores/location.ts";
 import { withRequest } from "../../features/objects/stores/request.ts";
 import { inEmptyContext } from "../../kernel/user-code.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
-import type { PostgresPool } from "./connections.ts";
+import { Connections, type PostgresPool } from "./connections.ts";
 import { Database } from "./database.ts";
 import { asLocked, LOCKED, retryWhileLocked } from "./locks.ts";
 import { checkPostgresObjects, type PostgresObjectsOptions } from "./options.ts";
 import { bigintOf, booleanOf, numberOf, recordOf, textOf, unexpected } from "./rows.ts";
 import { type Save, SaveQueue, type SaveResult } from "./save-queue.ts";
-import { preparedNames, type Statements, statementsFor } from "./statements.ts";
-import { quoted } from "./tables.ts";
+import type { Statements } from "./statements.ts";
 
 /** Once per this many claims of objects without a state, rows that have had no state for a day are deleted. */
 const CLAIMS_PER_CLEANING = 1_000;
@@ -45,28 +45,23 @@ export function postgresObjects(pool: PostgresPool, options: PostgresObjectsOpti
   const checked = checkPostgresObjects(pool, options);
   // Without a listener, a server that closes an idle connection would end the program.
   checked.pool.on?.("error", () => undefined);
-  const store = new PostgresObjects(
-    new Database(checked.pool, checked.table),
-    statementsFor(quoted(checked.table)),
-  );
+  const connections = new Connections(checked.pool);
+  const store = new PostgresObjects(new Database(connections, checked.table));
+  withDelayReason(store, () => connections.delayReason());
   return withLocation(store, () => {
     const { connectionString, database, host, port } = looseFields(looseFields<"options">(pool).options);
-    return ["postgres", quoted(checked.table), connectionString, host, port, database];
+    return ["postgres", checked.table, connectionString, host, port, database];
   });
 }
 
 class PostgresObjects implements ObjectStore {
   readonly [TAKES_ANY_KEY] = true;
   readonly #database: Database;
-  readonly #statements: Statements;
-  readonly #names: Partial<Statements>;
   readonly #saves = new SaveQueue((saves, request) => this.#sendSaves(saves, request));
   #emptyClaims = 0;
 
-  constructor(database: Database, statements: Statements) {
+  constructor(database: Database) {
     this.#database = database;
-    this.#statements = statements;
-    this.#names = preparedNames(statements);
   }
 
   claim(
@@ -190,9 +185,7 @@ class PostgresObjects implements ObjectStore {
     values: unknown[],
     storeRequest: StoreRequest | undefined,
   ): Promise<readonly unknown[]> {
-    return withRequest(storeRequest, (request) =>
-      this.#database.run({ name: this.#names[name], text: this.#statements[name], values }, request),
-    );
+    return withRequest(storeRequest, (request) => this.#database.run(name, values, request));
   }
 }
 

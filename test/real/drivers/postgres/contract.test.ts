@@ -7,6 +7,7 @@ import { describeObjectStore, type ObjectStoreHarness } from "../../../contract/
 import { eventually } from "../../../support/eventually.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 import { describePostgresFaults } from "./faults.ts";
+import { describeSharedPool } from "./shared-pool.ts";
 
 let server: PostgresServer;
 const pools: Pool[] = [];
@@ -68,6 +69,8 @@ describe("with serializable transactions", () =>
   ));
 
 describe("postgresObjects with faults", () => describePostgresFaults(() => server, newPool, newTable));
+
+describe("postgresObjects on a shared pool", () => describeSharedPool(newPool, newTable));
 
 describe("postgresObjects", () => {
   test("nodes that start concurrently create one PostgreSQL table, whose name may include a schema", async () => {

@@ -3,6 +3,7 @@ import type { Gauges } from "../../../../kernel/telemetry/gauges.ts";
 import type { Clock } from "../../../../kernel/time/clock.ts";
 import { MissedDeadlines } from "../../../../runtime/overload/missed-deadlines.ts";
 import type { ObjectStore } from "../../store.ts";
+import { delayReasonOf } from "../delay-reason.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
 
@@ -25,6 +26,7 @@ export interface StoreNeeds {
 /** One node's access to one store, shared by all object types that use it. Each kind of request has its own queue, so none starves. */
 export class StoreClient {
   readonly store: ObjectStore;
+  readonly delayReason: (() => string | undefined) | undefined;
   readonly loads: StoreQueue;
   readonly saves: StoreQueue;
   readonly searches: StoreQueue;
@@ -43,6 +45,7 @@ export class StoreClient {
   ) {
     const progress = this.#progress;
     this.store = store;
+    this.delayReason = delayReasonOf(store);
     this.loads = new StoreQueue(clock, progress, {
       storeRequests: limits.storeRequests,
       storeBytes: Math.min(limits.storeBytes, loadBytes),

@@ -62,6 +62,9 @@ export function asInternal<const O extends object>(options: O): O {
   return { [INTERNAL]: true, ...options };
 }
 
+/** A spawn option for a process of Rollcall's own that needs a public pid. `inspect()` does not count it. */
+export const HELPER = Symbol.for("rollcall.helper");
+
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
 }

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { isPrivatePid, nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { FEED_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
+import { asInternal, FEED_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import type { Fence } from "./fence.ts";
 import { PROBE_PREFIX, QueueGroup } from "./queue-group.ts";
@@ -72,7 +72,7 @@ export class Election {
     groups.join(this.#group, pid, { meta: this.#role });
     this.#followConnection().catch(this.#subscriber.fail);
     // A change of this member's role is an event too, which starts its next step.
-    for await (const _ of groups.watch(this.#group, { signal })) {
+    for await (const _ of groups.watch(this.#group, asInternal({ signal }))) {
       if (!this.#subscriber.isOpen) return;
       await this.#step();
     }

@@ -17,7 +17,7 @@ const LEFT_OUT = { unanswered: "did not answer", unsupported: "runs Rollcall 0.6
 
 export const addInspect: AddCommand = (program, done) => {
   const command = withClusterFlags(program.command("inspect"))
-    .description("find stuck handlers, full mailboxes, leaked processes, hot topics and stalls")
+    .description("find stuck or failing handlers, full mailboxes, leaks, hot topics and stalls")
     .argument("[node]", "inspect only the node with this name or id (exit code 3 if there is none)")
     .option("--limit <rows>", "rows per list (default: 10)", integerParser("--limit", 1, 100))
     .option("--window-ms <ms>", "time to measure (default: 1000)", integerParser("--window-ms", 0, 10_000))
@@ -50,18 +50,27 @@ function tablesOf({
   broadcasts,
   busiest,
   counts,
+  failures = [],
   mailboxes,
   running,
   stalls,
   streams = [],
 }: Inspection): string[] {
-  const owner = ["node", "kind", "label", "key", "topic", "names", "groups", "pid"] as const;
+  const owner = ["node", "kind", "label", "key", "topic", "watched", "names", "groups", "pid"] as const;
   return [
     table("Longest running callbacks", running, ["ms", "callback", ...owner]),
+    table("Most failures, each with the last error", failures, [
+      "count",
+      "agoMs",
+      "error",
+      "code",
+      "callback",
+      ...owner,
+    ]),
     table("Fullest mailboxes", mailboxes, ["queued", "bytes", ...owner]),
     table("Fullest streams", streams, ["bytes", "readers", "node", "names", "groups", "pid"]),
     table("Busiest processes", busiest, ["ms", "runs", ...owner]),
-    table("Most numerous processes, each with one example", counts, ["count", ...owner]),
+    table("Most numerous processes and watches, each with one example", counts, ["count", ...owner]),
     table("Busiest topics and groups, by sender", broadcasts, [
       "count",
       "node",

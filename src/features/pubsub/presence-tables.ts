@@ -46,7 +46,7 @@ export class PresenceTables {
     // Otherwise pending changes would appear both in the initial state and in a diff.
     topic.flush();
     try {
-      const stream = topic.streams.open(undefined, signal);
+      const stream = topic.streams.open(undefined, signal, "presence.watch", group);
       this.#store.startWatch?.(group, stream);
       return stream;
     } catch (error) {

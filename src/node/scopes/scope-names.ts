@@ -1,6 +1,7 @@
 import type { NameEvent } from "../../global/types.ts";
 import { InvalidArgumentError, NotLocalError } from "../../kernel/errors/errors.ts";
 import { checkNodeId, isPidOnNode, nodeOfPid, type Pid } from "../../kernel/ids.ts";
+import { isInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { Value } from "../../kernel/values/value.ts";
@@ -177,7 +178,7 @@ export class ScopeNames implements Names {
   watch<Meta>(name?: string | Selector, options?: WatchOptions): WatchIterator<NameEvent<Meta>> {
     this.#core.checkOpen();
     const signal = checkSignal(checkOptions(options, "watch")?.signal);
-    const watch = this.streams.open(toWatched(name, "name"), signal);
+    const watch = this.streams.open(toWatched(name, "name"), signal, !isInternal(options) && "names.watch");
     return watch as WatchIterator<NameEvent<Meta>>;
   }
 

@@ -16,7 +16,7 @@ import { type NodeCore, spawnProcess } from "../core.ts";
 import { NameQueuedError } from "./commands.ts";
 import type { Lease, MultiLock } from "./types.ts";
 
-const HOLDER = checkSpawnOptions(undefined, undefined, 1);
+const HOLDER = { ...checkSpawnOptions(undefined, undefined, 1), isHelper: true };
 
 /** All requests take their names in this order, so they cannot wait for each other in a cycle. @throws InvalidArgumentError */
 export function sortedNames(given: unknown): readonly string[] {

@@ -98,6 +98,20 @@ export function codeOf(error: unknown): string {
   }
 }
 
+/** Describes a thrown value without its text. */
+export function classAndCodeOf(thrown: unknown): { error: string; code?: string } {
+  const code = codeOf(thrown);
+  try {
+    const name = String(thrown?.constructor?.name ?? OTHER);
+    return {
+      error: VALID_CODE.test(name) ? name : OTHER,
+      ...(code !== NO_CODE && code !== OTHER && { code }),
+    };
+  } catch {
+    return { error: OTHER };
+  }
+}
+
 /** Returns the code of an error that a caller got. Any error that is not Rollcall's is the reason of the caller's signal. */
 export function callerCodeOf(error: unknown): string {
   return error instanceof RollcallError ? error.code : "ABORTED";

@@ -18,12 +18,20 @@ export interface Watcher<T> {
   end(error?: RollcallError): void;
 }
 
+/** Describes an open watch to `inspect()`. */
+export interface OpenWatch {
+  readonly label: string;
+  readonly watched: string;
+}
+
 /** The limits on the number and memory of all watches of one node. */
 export class WatchQuota {
   readonly aborts: AbortListeners;
   readonly allowed: number;
   readonly budget: WatchBudget;
   used = 0;
+  /** The open watches, without Rollcall's own. */
+  readonly listed = new Map<object, OpenWatch>();
   /** How often a reader fell behind. */
   resyncs = 0;
 
@@ -63,9 +71,15 @@ export class EventStreams<T> {
 
   /**
    * @param what the key or the prefix to watch, or undefined for the whole table
+   * @param label the method that opens the watch, or false for one of Rollcall's own
    * @throws LimitExceededError over `limits.watches`
    */
-  open(what: string | Selector | undefined, signal: AbortSignal | undefined): EventStream<T> {
+  open(
+    what: string | Selector | undefined,
+    signal: AbortSignal | undefined,
+    label: string | false = false,
+    watched?: string,
+  ): EventStream<T> {
     const [key, prefix] = typeof what === "object" ? [undefined, what.prefix] : [what, ""];
     const { quota, watchQueue } = this.#options;
     if (quota.used >= quota.allowed) {
@@ -90,6 +104,7 @@ export class EventStreams<T> {
       prefix,
     );
     quota.used += 1;
+    if (label) quota.listed.set(watch, { label, watched: watched ?? key ?? prefix });
     this.#watches += 1;
     if (watch.ended) this.#close(watch, key);
     return watch;
@@ -178,6 +193,7 @@ export class EventStreams<T> {
   #close(watch: EventStream<T>, key: string | undefined): void {
     if (!this.remove(watch, key)) return;
     this.#options.quota.used -= 1;
+    this.#options.quota.listed.delete(watch);
     this.#watches -= 1;
   }
 

@@ -24,12 +24,26 @@ test("one `inspect` names five troubles in three OS processes, as the guide show
   for (const [title, { culprit, node }] of [
     ["Longest running callbacks", TROUBLES.running],
     ["Fullest mailboxes", TROUBLES.mailboxes],
-    ["Most numerous processes, each with one example", TROUBLES.counts],
+    ["Most numerous processes and watches, each with one example", TROUBLES.counts],
     ["Busiest topics and groups, by sender", TROUBLES.broadcasts],
     ["Recent stalls of the event loop", TROUBLES.stalls],
   ] as const)
     for (const text of [stdout, GUIDE])
       expect(topOf(text, title)[1], text).toEqual(expect.arrayContaining([node, culprit]));
+});
+
+test("one `inspect` names a failing handler, a hanging lock and leaked watches in three OS processes", async () => {
+  await using game = await TroubledCluster.open(
+    new URL("../../support/processes/failing-node.ts", import.meta.url),
+  );
+  const { stdout } = await rollcall(["inspect", "--timeout-ms", "30000"], game.variables);
+  for (const [title, ...cells] of [
+    ["Most failures, each with the last error", "game-1", "sendReceipt", "TypeError"],
+    ["Longest running callbacks", "game-2", "withLock", "payroll"],
+    ["Most numerous processes and watches, each with one example", "game-3", "names.watch", "9000"],
+  ] as const)
+    expect(topOf(stdout, title)[1], stdout).toEqual(expect.arrayContaining(cells));
+  expect(stdout).not.toMatch(/secret|no handler/);
 });
 
 test("`inspect` names a node that did not answer", async () => {

@@ -25,18 +25,18 @@ export class TroubledCluster implements AsyncDisposable {
   readonly processes: readonly OsProcess[];
   readonly #server: NatsServer;
 
-  private constructor(server: NatsServer) {
+  private constructor(server: NatsServer, program: URL) {
     this.#server = server;
     this.variables = { NATS_URL: server.url, ROLLCALL_CLUSTER: "game" };
     const env = environmentOf(this.variables);
     this.processes = ["game-1", "game-2", "game-3"].map(
-      (name) => new OsProcess([programOf(PROGRAM), name], { env }),
+      (name) => new OsProcess([programOf(program), name], { env }),
     );
   }
 
-  /** Resolves when all five troubles are present. */
-  static async open(): Promise<TroubledCluster> {
-    const cluster = new TroubledCluster(await NatsServer.start());
+  /** Resolves when all troubles are present. Another `program` plants other troubles. */
+  static async open(program = PROGRAM): Promise<TroubledCluster> {
+    const cluster = new TroubledCluster(await NatsServer.start(), program);
     try {
       await Promise.all(cluster.processes.map((each) => each.says("troubles planted")));
       return cluster;

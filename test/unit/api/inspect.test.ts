@@ -7,6 +7,7 @@ import {
   BusClosedError,
   type ClusterNode,
   createPubSub,
+  defineError,
   defineObject,
   defineService,
   type Inspected,
@@ -128,7 +129,7 @@ test("counts rank the cluster's labels, which end before a string", () =>
     for (let index = 0; index < 3; index += 1) a.spawn(() => "secret");
     expect((await a.inspect({ limit: 2 })).counts).toMatchObject([
       { label: "() => ", count: 3 },
-      { label: "", count: 2 },
+      { label: "(no handler)", count: 2 },
     ]);
     for (const node of [b.id, b.name])
       expect((await a.inspect({ node })).nodes).toEqual([{ id: b.id, status: "ok" }]);
@@ -254,4 +255,88 @@ test("inspect() lists streams by their bytes, and not their waiting readers", ()
     expect((await a.inspect({ limit: 1 })).streams).toHaveLength(1);
     for (const stream of [small, large]) stream.exit();
     expect((await a.inspect()).streams).toEqual([]);
+  }));
+
+function crash(): never {
+  throw Object.assign(new RangeError("secret"), { code: "E_CARD" });
+}
+
+test.each([
+  crash,
+  async function reject() {
+    crash();
+  },
+])("failures count calls and sends until they cease: %o", (fail) =>
+  inCluster(async (a, b, sim) => {
+    const Till = defineObject("till", { state: () => ({}), calls: { fail } });
+    const Bank = defineService("bank", { calls: { fail } });
+    b.host(Till);
+    b.serve(Bank);
+    b.singleton("job", () => ({ handle: fail }));
+    const { pid } = b.spawn(fail);
+    createPubSub(b).subscribe("news", fail);
+    await sim.sleep(20_000);
+    for (const target of [pid, { name: "job" }]) {
+      a.send(target, 1);
+      await a.call(target, 1).catch(idle);
+    }
+    createPubSub(a).broadcast("news", 1);
+    await Promise.allSettled([a.object(Till, "ann").fail(), a.service(Bank).fail()]);
+    a.send({ object: "till", key: "ann" }, { call: "fail", args: [] });
+    a.send({ service: "bank" }, { call: "fail", args: [] });
+    await sim.sleep(10_000);
+    const { failures = [] } = await a.inspect();
+    expect(summary(failures, "count")).toEqual([
+      `listener ${fail.name} 1`,
+      "object till 2",
+      `process ${fail.name} 2`,
+      "service bank 2",
+      "singleton job 2",
+    ]);
+    for (const row of failures)
+      expect(row).toMatchObject({ node: b.id, error: "RangeError", code: "E_CARD" });
+    expect(JSON.stringify(failures)).not.toContain("secret");
+    await sim.sleep(300_000);
+    await a.call(pid, 1).catch(idle);
+    expect((await a.inspect()).failures).toMatchObject([{ pid, count: 1 }]);
+  }),
+);
+
+test.each([
+  ["secret", ["String"]],
+  [null, ["other"]],
+  [{ code: "secret".repeat(11) }, ["Object"]],
+  [Object.assign(new Error(), { name: "secret", code: "a secret" }), ["Error"]],
+  [new (defineError("SOLD_OUT"))(), []],
+])("failures have no text and no defined errors: %#", (thrown, errors) =>
+  inCluster(async (a) => {
+    await a
+      .call(
+        a.spawn(() => Promise.reject(thrown)),
+        1,
+      )
+      .catch(idle);
+    const { failures = [] } = await a.inspect();
+    expect(failures.map(({ error }) => error)).toEqual(errors);
+    expect(JSON.stringify(failures)).not.toContain("secret");
+  }),
+);
+
+test("counts have a program's watches until they end", () =>
+  inCluster(async (a) => {
+    const Clock = defineObject("clock", { state: () => ({}), calls: {}, reads: { idle } });
+    const watches = [
+      a.names.watch("x"),
+      a.groups.watch({ prefix: "y" }),
+      a.watchNodes(),
+      a.watch(Clock, "z", "idle"),
+    ];
+    expect(summary((await a.inspect()).counts, "watched")).toEqual([
+      "other groups.watch y",
+      "other names.watch x",
+      "other watch clock.idle",
+      "other watchNodes ",
+    ]);
+    for (const watch of watches) await watch.return?.();
+    expect((await a.inspect()).counts).toEqual([]);
   }));

@@ -59,7 +59,7 @@ async function splitAndHeal({ shells }: Fixture, meanwhile: () => Promise<unknow
 
 const CALLBACKS: Record<string, Callback> = {
   handler: {
-    logged: { callback: "handler", pid: expect.stringMatching(/^a@/) },
+    logged: { callback: "handler", label: expect.stringMatching(/./), pid: expect.stringMatching(/^a@/) },
     run: ({ a, b, shells }, probe) =>
       shells.until(
         failureOf(

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Process } from "../../../index.ts";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import { HELPER } from "../../../kernel/internal-symbols.ts";
 import { syncResult } from "../../../kernel/user-code.ts";
 import { isPlainObject, toJson } from "../../web/plain-json.ts";
 import type { FeedSubscription } from "../broadcast/feed.ts";
@@ -109,7 +110,7 @@ export class ChannelPresence {
       services.presence.update(this.#process, topic, owner.userId, meta);
       return;
     }
-    const process = services.node.spawn();
+    const process = services.node.spawn(undefined, { [HELPER]: true } as object);
     try {
       services.presence.track(process, topic, owner.userId, meta);
     } catch (error) {

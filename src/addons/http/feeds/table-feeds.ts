@@ -2,7 +2,7 @@ import { exposeWithNode, tableBudgetOf } from "../../../api/inside.ts";
 import type { ClusterNode, Scope, Verdict, WatchIterator } from "../../../index.ts";
 import { NoLeasesError } from "../../../kernel/errors/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { WENT_AWAY } from "../../../kernel/internal-symbols.ts";
+import { asInternal, WENT_AWAY } from "../../../kernel/internal-symbols.ts";
 import type { Logger } from "../../../kernel/logging/logger.ts";
 import { EvictingBudget } from "../../../kernel/memory/evicting-budget.ts";
 import type { Random } from "../../../kernel/random.ts";
@@ -88,7 +88,7 @@ export class TableFeeds {
     this.#lostFeed = this.#feed(() => this.#lostNodes.rows());
     this.#lostNodes.setFeed(this.#lostFeed);
     const nodeFeeds = [this.#nodesFeed, this.#lostFeed];
-    this.#follow(node.watchNodes({ signal: this.#abort.signal }), nodeFeeds, (event) =>
+    this.#follow(node.watchNodes(asInternal({ signal: this.#abort.signal })), nodeFeeds, (event) =>
       this.nodes.apply(event, this.#nodesFeed, (entry) => this.#addToTimeline("nodes", undefined, entry)),
     );
     for (const scope of scopes) this.#scopes.set(scope.scope, this.#watchScope(scope));
@@ -205,12 +205,12 @@ export class TableFeeds {
     };
     // Without lease servers there is no watch of strict names, so that feed ends together with the names feed.
     const namesFeeds = this.#options.hasLeaseServers ? [feeds.names] : [feeds.names, feeds.strictNames];
-    this.#follow(names.watch(undefined, { signal }), namesFeeds, (event) => {
+    this.#follow(names.watch(undefined, asInternal({ signal })), namesFeeds, (event) => {
       namesTable.apply(event, feeds.names, (entry) => this.#addToTimeline("names", scope, entry));
       if (event.kind === "unregistered" && event.reason.kind === "released")
         this.#options.onFreed(event.registration.pid, scope, event.registration.name);
     });
-    this.#follow(groups.watch(undefined, { signal }), [feeds.groups], (event) => {
+    this.#follow(groups.watch(undefined, asInternal({ signal })), [feeds.groups], (event) => {
       groupsTable.apply(event, feeds.groups, (entry) => this.#addToTimeline("groups", scope, entry));
       if (scope !== "default") return;
       if ("groups" in event) for (const [group] of event.groups) this.#options.onJoined(group);
@@ -225,7 +225,7 @@ export class TableFeeds {
       clock: this.#options.clock,
       signal,
     });
-    this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
+    this.#follow(strictNames.watch(undefined, asInternal({ signal })), [feeds.strictNames], (event) =>
       strictLister.apply(event),
     );
     return { ...feeds, strictLister };

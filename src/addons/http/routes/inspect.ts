@@ -16,6 +16,7 @@ const inspected = {
   names: strings("Up to five names of the process").optional(),
   groups: strings("Up to five of its groups").optional(),
   topic: optionalText,
+  watched: optionalText,
   key: z.union([z.string(), z.array(z.string()).readonly()]).optional(),
 };
 const callback = { ...inspected, ms: number, callback: z.string() };
@@ -48,6 +49,14 @@ const inspect = endpoint({
       count: number,
     }),
     streams: list("The fullest streams", { ...inspected, readers: number, bytes: number }).optional(),
+    failures: list("Callbacks that threw, with the class and code of the last error", {
+      ...inspected,
+      callback: z.string(),
+      count: number,
+      error: z.string(),
+      code: optionalText,
+      agoMs: number,
+    }).optional(),
     stalls: list("Callbacks that blocked the event loop", { ...callback, agoMs: number }),
   }),
 });

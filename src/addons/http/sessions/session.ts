@@ -3,7 +3,7 @@ import type { ClusterNode, HandlerContext, Lease, Monitor, Notice, Process, Scop
 import { LimitExceededError, TimeoutError } from "../../../kernel/errors/errors.ts";
 import type { ExitReason } from "../../../kernel/exit-reason.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { withFilter } from "../../../kernel/internal-symbols.ts";
+import { HELPER, withFilter } from "../../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
 import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 import { toJson } from "../../web/json.ts";
@@ -85,7 +85,7 @@ export class HttpSession {
     };
     this.process = node.spawn(
       (message, context) => this.#handle(message, context),
-      withFilter(settings, (...arrival) => internals.mayReach(this.pid, ...arrival)),
+      withFilter({ ...settings, [HELPER]: true }, (...arrival) => internals.mayReach(this.pid, ...arrival)),
     );
     void this.process.exited.then((reason) => this.#ended(reason));
     this.#scheduleExpiry();

@@ -54,6 +54,13 @@ export class Watches {
     return watcher;
   }
 
+  *listed() {
+    for (const { loop, watchers } of this.#shared.values()) {
+      const { key, read, type } = loop.target;
+      for (const _ of watchers) yield { label: "watch", watched: `${type}.${read}`, key };
+    }
+  }
+
   onSaved(type: string, key: Key, turn: bigint): void {
     if (this.#shared.size === 0) return;
     for (const loop of this.#byObject.get(JSON.stringify([type, key]))) loop.onSaved(turn);

@@ -14,13 +14,19 @@ import { refreshWhileOpen } from "./open-rows.js";
 
 /**
  * @typedef {Record<"ms" | "agoMs" | "queued" | "bytes" | "readers" | "runs" | "count", number> & { node: string, names?: string[], groups?: string[],
- *   key?: string | string[] } & Partial<Record<"kind" | "label" | "callback" | "topic" | "group" | "scope" | "pubsub", string>>} Row
+ *   key?: string | string[] } & Partial<Record<"kind" | "label" | "callback" | "topic" | "group" | "scope" | "pubsub"
+ *   | "error" | "code" | "watched", string>>} Row
  * @typedef {readonly [list: string, title: string, figureOf: (row: Row) => string]} Section
  */
 
 const PAUSE_MS = 2_000;
 /** @type {readonly Section[]} */
 const SECTIONS = [
+  [
+    "failures",
+    "Most failures",
+    (row) => `${row.count.toLocaleString("en")} · ${formatDuration(row.agoMs)} ago`,
+  ],
   ["running", "Longest running callbacks", ({ ms }) => formatDuration(ms)],
   [
     "mailboxes",
@@ -105,7 +111,10 @@ function createRow() {
 }
 
 /** @type {(row: Row, isExample: boolean) => import("../text/format.js").Part[]} */
-function describe({ callback, groups, key, kind, names, node, pubsub, scope, topic }, isExample) {
+function describe(
+  { callback, code, error, groups, key, kind, names, node, pubsub, scope, topic, watched },
+  isExample,
+) {
   const named = (/** @type {string | undefined} */ name) => (name === "default" ? undefined : name);
   const facts = {
     name: names,
@@ -113,6 +122,9 @@ function describe({ callback, groups, key, kind, names, node, pubsub, scope, top
     key: Array.isArray(key) ? JSON.stringify(key) : key,
     topic: kind && topic,
     in: callback,
+    threw: error,
+    code,
+    of: watched,
     scope: named(scope),
     "pub-sub": named(pubsub),
   };
@@ -120,7 +132,7 @@ function describe({ callback, groups, key, kind, names, node, pubsub, scope, top
     values.length === 0 ? [] : [` · ${isExample ? "e.g. " : ""}${field} `, ...formatList([values].flat(), 5)],
   );
   return [
-    `${kind ?? (topic === undefined ? "group" : "topic")} ${kind ? "on" : "from"} `,
+    `${watched !== undefined ? "watch" : (kind ?? (topic === undefined ? "group" : "topic"))} ${kind ? "on" : "from"} `,
     userText(nodeName(node)),
     ...details,
   ];

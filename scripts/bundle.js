@@ -16,6 +16,9 @@ const PROGRAMS = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/
 /** Loading all of this package takes as long as loading Rollcall. Options are checked synchronously, so it cannot be loaded later. */
 const INLINED = "zod";
 
+/** The code that signs a login with an NKey. It is inlined too, with the two packages that it uses. */
+const NKEY_LOGIN = "nats/lib/nats-base-client/authenticator.js";
+
 /** Stays a file of its own, because it is CommonJS. */
 const CHANNEL_PACKAGES = "channel-packages.cjs";
 
@@ -29,14 +32,17 @@ await build({
   cwd: ROOT,
   input: Object.fromEntries([...subPaths, ...PROGRAMS].map((name) => [name, join(MODULES, `${name}.js`)])),
   external: (id, _importer, isResolved) =>
-    !isResolved && id !== INLINED && /^(node:|MODULE_URL:|[\w@][^:]*$)/.test(id),
+    !isResolved && id !== INLINED && id !== NKEY_LOGIN && /^(node:|MODULE_URL:|[\w@][^:]*$)/.test(id),
   platform: "neutral",
   tsconfig: false,
+  // The bundler requires this for a group that leaves out its dependencies.
+  preserveEntrySignatures: "allow-extension",
   // Tree-shaking takes a call such as `decodeURIComponent(text)` for pure and removes it, although it may be there to throw. It does so
   // even in modules that are marked "no-treeshake".
   treeshake: false,
   plugins: [
     provide(INLINED, await usedPartsOfZod()),
+    provide(NKEY_LOGIN, await lazyNkeyLogin()),
     readSourceMaps(),
     skipInside(),
     redirectChannelPackages(),
@@ -46,6 +52,10 @@ await build({
   output: {
     dir: DIST,
     chunkFileNames: ({ moduleIds, name }) => `chunks/${chunkName(moduleIds) || name}.js`,
+    codeSplitting: {
+      includeDependenciesRecursively: false,
+      groups: [{ debugName: "library", name: groupLibrary() }],
+    },
     sourcemap: true,
     sourcemapExcludeSources: true,
     // Stack traces and `constructor.name` show the names of the sources.
@@ -56,8 +66,36 @@ await build({
     comments: { jsdoc: false },
   },
 });
-writeFileSync(join(DIST, `${INLINED}.LICENSE`), readFileSync(join(ROOT, "node_modules", INLINED, "LICENSE")));
+for (const name of [INLINED, "nats", "nkeys.js", "tweetnacl"])
+  writeFileSync(join(DIST, `${name}.LICENSE`), readFileSync(join(ROOT, "node_modules", name, "LICENSE")));
 copyFileSync(join(ROOT, "scripts", CHANNEL_PACKAGES), join(DIST, CHANNEL_PACKAGES));
+
+/**
+ * Puts the modules of the main entry point into two files, because each file takes Node.js time to find and link. The smaller one
+ * serves the entry points that must not load the whole library.
+ *
+ * @returns {(id: string, context: import("rolldown").ChunkingContext) => string | null}
+ */
+function groupLibrary() {
+  /** @type {Map<string, Set<string>>} */
+  const importsByEntry = new Map();
+  return (id, context) => {
+    const isImportedBy = (/** @type {string} */ entry) => {
+      let found = importsByEntry.get(entry);
+      if (found === undefined) {
+        const module = context.getModuleInfo(join(MODULES, `${entry}.js`));
+        if (module === null) throw new Error(`The build has no module ${entry}.`);
+        found = new Set(module.importedIds);
+        for (const each of found)
+          for (const next of context.getModuleInfo(each)?.importedIds ?? []) found.add(next);
+        importsByEntry.set(entry, found);
+      }
+      return found.has(id);
+    };
+    if (!isImportedBy("index") || isImportedBy("channels-client")) return null;
+    return ["cli/main", "cli/program", "cli/watchdog", "otel"].some(isImportedBy) ? "base" : "library";
+  };
+}
 
 /**
  * Names a chunk after its only module, or after the three folders that most of its modules come from.
@@ -140,6 +178,33 @@ async function usedPartsOfZod() {
     platform: "neutral",
     tsconfig: false,
     plugins: [provide("used-parts", entry)],
+    write: false,
+    output: { keepNames: true, minify: false },
+  });
+  return output[0].code;
+}
+
+/**
+ * Returns a module like `NKEY_LOGIN` that runs the original on first use. Options are checked synchronously, which rules out
+ * `import()`. A `require` in the result would fail in Vite's development server, and in ES modules that esbuild writes.
+ */
+async function lazyNkeyLogin() {
+  const entry = ["credsAuthenticator", "nkeyAuthenticator"]
+    .map((name) => `export const ${name} = (secret) => require("${NKEY_LOGIN}").${name}(secret);`)
+    .join("\n");
+  const { output } = await build({
+    cwd: ROOT,
+    input: "nkey-login",
+    external: /^node:/,
+    platform: "neutral",
+    resolve: { mainFields: ["main"] },
+    tsconfig: false,
+    transform: { define: { "typeof require": '"function"' } },
+    plugins: [
+      provide("nkey-login", entry),
+      provide("crypto", 'export { randomBytes } from "node:crypto";'),
+      provide("util", 'export { TextDecoder, TextEncoder } from "node:util";'),
+    ],
     write: false,
     output: { keepNames: true, minify: false },
   });

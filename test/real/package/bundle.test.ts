@@ -25,7 +25,7 @@ function countSyntax(folder: string): Map<string, number> {
   const counts = new Map<string, number>();
   for (const file of filesIn(folder)) {
     const { comments, program } = parseSync(file, readFileSync(join(ROOT, file), "utf8"));
-    const headings = comments.filter(({ value }) => /^ (build\/\S+\.js|zod)$/.test(value));
+    const headings = comments.filter(({ value }) => /^ ((build|nats)\/\S+\.js|zod)$/.test(value));
     for (const statement of program.body) {
       const module = headings.findLast(({ start }) => start < statement.start)?.value.trim() ?? file;
       visit(statement as unknown as SyntaxNode, (node) => {

@@ -112,6 +112,14 @@ test("installing the package from git builds it, but installing the npm archive 
   expect(Object.keys(packed.scripts).filter((key) => /^((pre|post)?install|prepare)$/.test(key))).toEqual([]);
 });
 
+test("no package that users install has an install script or is built for one platform", async () => {
+  const { packages } = JSON.parse(await readFile(join(ROOT, "package-lock.json"), "utf8"));
+  const found = Object.entries<{ dev?: true; hasInstallScript?: true; cpu?: string[] }>(packages).filter(
+    ([, { cpu, dev, hasInstallScript }]) => !dev && (hasInstallScript || cpu),
+  );
+  expect(found.map(([path]) => path)).toEqual([]);
+});
+
 /** Defines the tests that depend on how a version of Node.js loads modules. */
 function testLoading(node: string): void {
   const evaluate = async (cwd: string, source: string, ...flags: readonly string[]) =>

@@ -3,6 +3,7 @@ import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { nkeys } from "nats";
 import { createServer } from "vite";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
@@ -129,15 +130,12 @@ console.log(typeof startNode, missing);`;
   expect(stdout).toMatch(/^function Cannot find package 'socket.io-adapter'/);
 });
 
-test("importing the package loads few files, and neither zod nor the nats client", async () => {
+test("importing the package loads few files, and no CommonJS or other package", async () => {
   const { stdout } = await run(process.execPath, ["loaded.mjs"], { cwd: program });
   const files = (JSON.parse(stdout) as string[]).map((url) => url.split("/node_modules/").at(-1) ?? "");
-  const filesOf = (name: string) => files.filter((file) => file.startsWith(`${name}/`));
-  expect(filesOf("rollcall")).toContain("rollcall/dist/index.js");
-  expect(filesOf("rollcall").length).toBeLessThan(60);
-  expect(filesOf("nats").length).toBeLessThan(10);
-  const others = files.filter((file) => !/^(rollcall|nats|nkeys\.js|tweetnacl)\//.test(file));
-  expect(others).toEqual([]);
+  expect(files).toContain("rollcall/dist/index.js");
+  expect(files.length).toBeLessThan(10);
+  expect(files.filter((file) => !/^rollcall\/.*\.js$/.test(file))).toEqual([]);
 });
 
 test("the bundle keeps the names of classes and functions, also in stack traces", async () => {
@@ -446,6 +444,16 @@ describe.concurrent("programs that use the installed package", () => {
   ])("the installed package grants a lease to one holder at a time (%s)", async (kind, address) => {
     const result = await node("leases.mjs", nats.url, kind, address());
     expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });
+  });
+
+  test("the installed package logs in with an NKey", async () => {
+    const pair = nkeys.createUser();
+    await using server = await NatsServer.start({
+      config: `authorization { users: [ { nkey: ${pair.getPublicKey()} } ] }`,
+    });
+    expect(await node("nkey.mjs", server.url, new TextDecoder().decode(pair.getSeed()))).toEqual({
+      answer: 42,
+    });
   });
 
   test("message handlers do not inherit the async context of the request that first imported the package", async () => {

@@ -65,13 +65,14 @@ export function messageWithoutValue(error: unknown): string {
   return messageOf(error).replace(/\. Received .*/s, "");
 }
 
-/** Splits a list of addresses at commas and spaces, and skips empty entries. A space before an address's `@` is part of its login. */
+/**
+ * Splits a list of addresses at commas, and skips empty entries. Spaces separate only addresses that have a scheme or a port, because
+ * other words may be pieces of a login.
+ */
 export function splitServers(text: string): readonly string[] {
-  // A bare word after a URL stays a typing error. The next server needs a scheme or a port there.
-  const split = (part: string): string[] =>
-    part.split(part.includes("://") ? /\s(?![^@]*@)(?=\S+:\d)/ : /\s(?![^@]*@|\s*:\d+$)/);
-  return text
-    .split(/,|\s(?=[a-z]+:\/\/)/i)
-    .flatMap(split)
-    .flatMap((part) => part.trim() || []);
+  return text.split(",").flatMap((part) => {
+    const words = part.trim().split(/\s+/);
+    const isList = words.every((word) => /^[a-z]+:\/\/|^[^@]+:\d+$/i.test(word));
+    return isList ? words : part.trim() || [];
+  });
 }

@@ -1,3 +1,4 @@
+import type { Interface } from "node:readline";
 import type { Readable } from "node:stream";
 import type { NodeCore } from "../../node/core.ts";
 import type { CallbackSite } from "../../runtime/callbacks/callbacks.ts";
@@ -106,7 +107,7 @@ export function isIterable(value: unknown): boolean {
  * on `return()` before their first value or while they wait for one, so those streams are stopped directly.
  */
 function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
-  const source = Object(iterable) as Partial<Readable & ReadableStream & Iterable<unknown>>;
+  const source = Object(iterable) as Partial<Readable & ReadableStream & Iterable<unknown> & Interface>;
   const reader = source.getReader?.();
   if (reader !== undefined)
     return {
@@ -119,10 +120,11 @@ function iteratorOf(iterable: unknown): AsyncIterator<unknown> {
       yield* source as Iterable<unknown>;
     })();
   }
-  if (typeof source.on !== "function") return iterator;
+  // Only Node.js streams and `readline` end with their reader. Any other emitter keeps its errors.
+  if (typeof source.on !== "function" || typeof (source.destroy ?? source.question) !== "function")
+    return iterator;
   // The iterator throws the stream's error. One that comes after the reader has left must not end the program.
   source.on("error", () => undefined);
-  if (typeof source.destroy !== "function") return iterator;
   return {
     next: () => iterator.next(),
     return: async () => {

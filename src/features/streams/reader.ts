@@ -79,6 +79,12 @@ export class StreamIterator implements WatchIterator<unknown> {
     return this.#items.return(undefined);
   }
 
+  /** Without it, `yield*` would replace the error with a `TypeError`. */
+  async throw(error: unknown): Promise<never> {
+    await this.return();
+    throw error;
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.return();
   }

@@ -206,3 +206,18 @@ test.concurrent("an answer ends when its model throws or the user stops it, and 
   for await (const line of createInterface({ input })) data.push(...(line.match(/(?<=^data: "?)\w+/) ?? []));
   expect(data).toEqual([...Array.from({ length: LARGE_TOKENS }, (_, index) => `${index + 1}`), "done"]);
 });
+
+test.concurrent("forward returns a response that is larger than a message", async () => {
+  await using reader = await DocReader.open(archive, "docs/guides/stream-an-answer.md");
+  await reader.save("sessions.mjs");
+  const program = `import { optionsFromEnvironment, startNode } from "rollcall";
+import { forward, hold } from "./sessions.mjs";
+const node = await startNode(optionsFromEnvironment());
+await hold(node, "a", () => new Response("x".repeat(2_000_000)));
+console.log((await (await forward(node, "a", new Request("http://localhost"))).text()).length);
+await node.stop();`;
+  await writeFile(join(reader.folder, "large.mjs"), program);
+  const large = reader.shell("node large.mjs");
+  expect(await large.ended(), large.output).toBe(0);
+  expect(large.lines).toContain("2000000");
+});

@@ -1,3 +1,4 @@
+import { EventEmitter } from "node:events";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { expect, expectTypeOf, test } from "vitest";
@@ -199,4 +200,27 @@ test("a source that emits its abort as an error does not end the program", () =>
     const stream = a.streams.spawn(({ signal }) => createInterface(new Readable({ read() {}, signal })));
     expect(await a.streams.cancel(stream)).toBe(true);
     await sim.sleep(100);
+  }));
+
+test("a stream adds no error listener to an emitter that outlives it", () =>
+  inCluster(async ([a, b]) => {
+    const source = Object.assign(new EventEmitter(), {
+      async *[Symbol.asyncIterator]() {
+        yield 1;
+      },
+    });
+    expect(await collect(b.streams.read(a.streams.spawn(source)))).toEqual({ items: [1] });
+    expect(source.listenerCount("error")).toBe(0);
+  }));
+
+test("an error thrown into a generator that delegates to a reader stays that error", () =>
+  inCluster(async ([a, b], sim) => {
+    const stream = a.streams.spawn(ticks(sim, 100));
+    const relay = (async function* () {
+      yield* b.streams.read(stream);
+    })();
+    await relay.next();
+    await expect(relay.throw(new Error("enough"))).rejects.toThrow("enough");
+    await sim.sleep(200);
+    expectNothingLeft(a, b);
   }));

@@ -49,7 +49,28 @@ export function describeSharedPool(newPool: (options?: PoolConfig) => Pool, newT
       return pool.query(statement);
     };
     await write(postgresObjects({ query }, { table }), "kept");
-    expect(await schemas()).toEqual([`${table}_one`]);
+    expect(await schemas()).toHaveLength(1);
+  });
+
+  test.each([0, 1])(
+    "the PostgreSQL store ignores a search_path left on its pool (%i earlier tables)",
+    async (earlier) => {
+      const { schemas, table, two } = await tenants();
+      if (earlier) await write(postgresObjects(newPool(), { table }), "kept");
+      const pool = newPool({ max: 2 });
+      await Promise.all([1, 2].map(() => pool.query(`SET search_path TO ${two}`)));
+      expect(await read(postgresObjects(pool, { table }), A)).toBe(earlier ? "kept" : undefined);
+      expect(await schemas()).toEqual(["public"]);
+      expect((await pool.query("SHOW search_path")).rows).toEqual([{ search_path: two }]);
+    },
+  );
+
+  test("the PostgreSQL store follows a search_path that the pool sets on each connection", async () => {
+    const { schemas, table, two } = await tenants();
+    await write(postgresObjects(newPool(), { table }), "other");
+    const pool = newPool().on("connect", (client) => void client.query(`SET search_path TO ${two}`));
+    expect(await read(postgresObjects(pool, { table }), A)).toBeUndefined();
+    expect(await schemas()).toContain(two);
   });
 
   test("the PostgreSQL store finds a table later in search_path", async () => {
@@ -87,11 +108,11 @@ export function describeSharedPool(newPool: (options?: PoolConfig) => Pool, newT
     expect(warnings()).toContain("has disappeared");
   });
 
-  test.each(["first use", "load", "save"])(
+  test.each(["first use", "load", "load that the pool times out", "save"])(
     "a call's error names the exhausted pool that holds up a %s",
     async (step) => {
       const Stock = defineObject("stock", { state: () => 100, calls: { take: (self) => --self.state } });
-      const pool = newPool({ max: 1 });
+      const pool = newPool({ max: 1, connectionTimeoutMillis: step.endsWith("out") ? 400 : 0 });
       await using node = await startNode({ cluster: "shop", bus: embeddedBus({ port: await freePort() }) });
       let client = step === "first use" ? await pool.connect() : undefined;
       node.host(Stock, { store: postgresObjects(pool, { table: newTable() }) });

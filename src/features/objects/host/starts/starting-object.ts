@@ -263,7 +263,7 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     const nowMs = this.#nowMs();
     const hook =
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
-    const isWaiting = this.failure === undefined || this.failure instanceof StoreTimeoutError;
+    const isWaiting = this.backoff === undefined && !isDamage(this.failure);
     const reason = hook ?? (isWaiting ? this.#context.loader?.delayReason : undefined);
     const slow = new Error(`The object has not started yet. ${reason ?? "Its store is slow."}`);
     const cause = reason === undefined ? (this.failure ?? slow) : slow;

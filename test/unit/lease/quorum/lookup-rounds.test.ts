@@ -61,6 +61,17 @@ test.each([
   expect([script.effectsOf("found").length, script.open(0, "read").length]).toEqual([found, 1 - found]);
 });
 
+test("C3: a lookup finds a holder whose votes move between two reads", () => {
+  const script = lookingUp();
+  read(script, 1, RIVAL);
+  for (const server of [2, 0]) read(script, server);
+  for (const server of [0, 1]) read(script, server);
+  expect(script.effectsOf("found")).toEqual([]);
+  read(script, 2, RIVAL);
+  answerRound(script, RIVAL, RIVAL);
+  expect(script.effectsOf("found")).toMatchObject([{ holder: RIVAL }]);
+});
+
 test("after servers report different holders, a lookup needs two more empty reads to call the name free", () => {
   const script = lookingUp();
   answerRound(script);

@@ -375,7 +375,7 @@ export class JetstreamLink {
     this.#session = undefined;
     session.cancelDeadline();
     session.refusalBackoff.stop();
-    this.#servers.failed(session.address, session.connection !== undefined);
+    this.#servers.failed(session.address, session.isOpen);
     void session.connection?.close();
     if (this.#isClosed) return;
     const wasAnswering = session.isOpen && session.connection?.isSilent === false;

@@ -25,9 +25,9 @@ export class ServerFinder {
     this.#resolver = new HostResolver(clock, nats.dialTimeoutMs);
   }
 
-  /** @param wasConnected true if the server had accepted the login, which clears earlier failures */
-  failed(address: ServerAddress | undefined, wasConnected: boolean): void {
-    if (address === undefined || wasConnected) this.#failed.clear();
+  /** @param hadWorked true if the node had read the log on this server, which clears earlier failures */
+  failed(address: ServerAddress | undefined, hadWorked: boolean): void {
+    if (address === undefined || hadWorked) this.#failed.clear();
     if (address === undefined) return;
     this.#failures += 1;
     this.#failed.delete(address);

@@ -32,7 +32,7 @@ export async function logIn(
     userError:
       loginError === undefined || needsNone
         ? undefined
-        : `The server refuses the user or password: ${redact(loginError.replace(ARGUMENTS, ""), password)}. ${remedy}.`,
+        : `The server refuses the user or password: ${redact(loginError.replace(ARGUMENTS, ""), password).replace(/\.$/, "")}. ${remedy}.`,
     databaseError:
       selectError === undefined
         ? undefined

@@ -218,7 +218,7 @@ export class RedisLink {
       return;
     }
     if (this.#warnings.isEmpty) this.#warn(`Cannot connect, and will keep trying: ${reason}`);
-    const cause = redact(reason, this.#settings.address.password);
+    const cause = redact(reason, this.#settings.address.password).replace(/\.$/, "");
     this.#connectFailed(this.#refusals.get(connection) ?? `Cannot connect: ${cause}.`);
   }
 

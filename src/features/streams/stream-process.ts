@@ -2,6 +2,7 @@ import { isPid, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext, isThenable } from "../../kernel/user-code.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import { checkSpawnOptions, MAX_CONCURRENCY, MAX_MAILBOX } from "../../node/arguments.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
@@ -55,6 +56,8 @@ export class StreamProcess {
   #end: "done" | "cancelled" | { readonly error: unknown } | undefined;
   /** The bytes that were pushed for waiting readers since the last flush. Above 0, a flush is due. */
   #newBytes = 0;
+  /** True if the source is a Node.js stream of bytes or text. */
+  #hasChunks = false;
 
   constructor(
     context: StreamContext,
@@ -73,7 +76,7 @@ export class StreamProcess {
     this.#batchBytes = Math.min(MAX_BATCH_BYTES, bufferBytes / (MAX_PULLS + 4));
     this.#source = new SourceReader(core, {
       sourceName: "The source of a stream",
-      push: (item) => this.#push(item),
+      push: (item) => (this.#hasChunks ? this.#pushChunk(item as Buffer | string) : this.#push(item)),
       hasRoom: () => {
         if (this.buffer.makeRoom(this.#waiting.size > 0)) return true;
         if (!context.budget.hasRoom(0)) context.waitForMemory();
@@ -99,8 +102,9 @@ export class StreamProcess {
     try {
       const items =
         typeof source === "function" ? activity.step(this.process, () => source({ signal })) : source;
-      if (await this.#source.read(isThenable(items) ? await items : items, this.process))
-        this.#end ??= "done";
+      const iterable = isThenable(items) ? await items : items;
+      this.#hasChunks = looseFields<"readableObjectMode">(iterable).readableObjectMode === false;
+      if (await this.#source.read(iterable, this.process)) this.#end ??= "done";
     } catch (error) {
       this.#fail(error);
     }
@@ -177,6 +181,19 @@ export class StreamProcess {
       if (reader.pulls.length === 1) this.#serve(reader);
       this.resume();
     });
+  }
+
+  /** Node.js joins all that a stream has buffered into one chunk, which may not fit in a message. */
+  #pushChunk(chunk: Buffer | string): void {
+    const maxLength = Math.ceil(this.#context.parts.core.message.bytes / 4);
+    for (let at = 0, end = 0; at < chunk.length; at = end) {
+      end = at + maxLength;
+      if (typeof chunk !== "string") this.#push(chunk.subarray(at, end));
+      else {
+        if ((chunk.codePointAt(end - 1) ?? 0) > 0xffff) end += 1;
+        this.#push(chunk.slice(at, end));
+      }
+    }
   }
 
   #push(item: unknown): void {

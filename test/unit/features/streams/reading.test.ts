@@ -224,3 +224,15 @@ test("an error thrown into a generator that delegates to a reader stays that err
     await sim.sleep(200);
     expectNothingLeft(a, b);
   }));
+
+test.each([undefined, "utf8"] as const)("a Node.js stream's large chunk arrives in pieces (%s)", (encoding) =>
+  inCluster(async ([a, b]) => {
+    const text = `x${"😀".repeat(300_000)}`;
+    const source = new Readable({ encoding, read() {} });
+    source.push(Buffer.from(text));
+    source.push(null);
+    const { error, items } = await collect(b.streams.read<Buffer | string>(a.streams.spawn(source)));
+    expect(error).toBeUndefined();
+    expect(Buffer.concat(items.map((item) => Buffer.from(item))).toString() === text).toBe(true);
+  }),
+);

@@ -1,11 +1,15 @@
 import type { Interface } from "node:readline";
 import type { Readable } from "node:stream";
+import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { CallbackSite } from "../../runtime/callbacks/callbacks.ts";
 import { deferred } from "../../runtime/waiting/waits.ts";
 
 /** What an item counts besides its bytes, so that tiny items are limited too. */
 export const ITEM_OVERHEAD_BYTES = 32;
+
+/** What a source may do in one round of a backlog. One item would make it wait for each slow handler. */
+const SLICE = { ms: 1, items: 256 } as const;
 
 interface Sink {
   /** Starts the sentence "… must be a generator". */
@@ -39,7 +43,7 @@ export class SourceReader {
 
   /** Resolves with true if the source has ended by itself, and with false once it is closed. Rejects with its error. */
   async read(iterable: unknown, site: CallbackSite): Promise<boolean> {
-    const { callbacks, runQueue } = this.#core;
+    const { callbacks, clock, runQueue } = this.#core;
     if (!isIterable(iterable))
       throw new TypeError(`${this.#sink.sourceName} must be a generator, or return an iterable.`);
     const iterator = iteratorOf(iterable);
@@ -48,6 +52,7 @@ export class SourceReader {
     // Stop at once, and not only after the next item, because an iterator over events may never have one. The promise keeps a
     // generator's `finally` in its async context, and so in its trace.
     this.#closed.promise.then(stop).catch(() => undefined);
+    let slice = { items: 0, untilMs: 0 };
     try {
       while (!this.#isClosed) {
         const { done, value } = await callbacks.activity.step(site, () => iterator.next());
@@ -59,11 +64,16 @@ export class SourceReader {
           return true;
         }
         this.#sink.push(value);
-        if (!runQueue.tryTake())
+        if (!runQueue.tryTake() && (--slice.items <= 0 || monotonicNow(clock) >= slice.untilMs)) {
           await new Promise<void>((resolve) => {
             this.#endYield = resolve;
-            runQueue.addOnce(resolve);
+            runQueue.addOnce(() => {
+              resolve();
+              runQueue.startedAsync();
+            });
           });
+          slice = { items: SLICE.items, untilMs: monotonicNow(clock) + SLICE.ms };
+        }
         while (!this.#isClosed && !this.#sink.hasRoom())
           await new Promise<void>((resolve) => {
             this.#resume = resolve;

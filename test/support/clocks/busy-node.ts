@@ -20,6 +20,11 @@ export function betweenJobs<T>(node: Named, run: () => T | Promise<T>): Promise<
   return new Promise((resolve) => clockOf(node).read(() => resolve((async () => run())())));
 }
 
+/** Stands for one synchronous job in the code that a node is running. */
+export function block(node: Named, jobMs: number): void {
+  clockOf(node).block(jobMs);
+}
+
 function clockOf({ name }: Named): ProcessClock {
   const clock = (currentProcess()?.sandbox as Sandbox | undefined)?.clockOf(name);
   if (clock === undefined) throw new Error(`${name} is not a running node of the current simulation`);

@@ -1,7 +1,8 @@
-import { expect, test } from "vitest";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { expect, test, vi } from "vitest";
 import { type ClusterNode, defineObject, defineService } from "../../../src/index.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
-import { betweenJobs, keepBusy } from "../../support/clocks/busy-node.ts";
+import { betweenJobs, block, keepBusy } from "../../support/clocks/busy-node.ts";
 
 type Nodes = readonly [busy: ClusterNode, idle: ClusterNode, third: ClusterNode];
 type Position = Parameters<typeof keepBusy>[2];
@@ -180,3 +181,99 @@ test("a new node meets one with jobs of 6 s if deadAfterMs is raised", () =>
     },
     { failureDetection: { deadAfterMs: 60_000 } },
   ));
+
+test("a free lock is granted at once when two busy nodes have become idle", () =>
+  simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [a, b] = sim.nodes as unknown as Nodes;
+      await a.strictNames.withLock("x", () => {}, { timeoutMs: 60_000 });
+      const stops = [keepBusy(a, 1_000), keepBusy(b, 1_000)];
+      await sim.sleep(3_500);
+      for (const stop of stops) stop();
+      await sim.sleep(1_500);
+      const lease = await a.strictNames.register("x", a.spawn());
+      const second = b.strictNames.withLock("x", () => {});
+      await sim.sleep(100);
+      await Promise.all([lease.release(), second]);
+      await sim.sleep(20);
+      expect(await Promise.race([a.strictNames.withLock("x", () => "held"), sim.sleep(300)])).toBe("held");
+    },
+  }));
+
+test("a node keeps its strict names while the callbacks of ten locks each block it", () =>
+  simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [node] = sim.nodes as unknown as Nodes;
+      const lease = await node.strictNames.register("x", node.spawn(), { wait: true });
+      const request = new AsyncLocalStorage<number>();
+      const numbers = [...Array(10).keys()];
+      const job = () => {
+        block(node, 1_500);
+        return request.getStore();
+      };
+      const lock = (number: number) => request.run(number, () => node.strictNames.withLock(`${number}`, job));
+      expect(await betweenJobs(node, () => Promise.all(numbers.map(lock)))).toEqual(numbers);
+      expect(lease.isHeld()).toBe(true);
+    },
+  }));
+
+test("a stream gives many items between two jobs of a handler", () =>
+  simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [busy, idle] = sim.nodes as unknown as Nodes;
+      const worker = busy.spawn(() => block(busy, 700));
+      for (let job = 0; job < 100; job += 1) idle.send(worker.pid, job);
+      await sim.sleep(2_000);
+      const stream = await betweenJobs(busy, () => busy.streams.spawn(Array(300).keys()).pid);
+      const items: number[] = [];
+      for await (const item of idle.streams.read(stream, { signal: AbortSignal.timeout(29_000) }))
+        items.push(item);
+      expect(items).toHaveLength(300);
+    },
+  }));
+
+test("a busy node does not warn that a healthy store has never answered", async () => {
+  const logger = { debug() {}, info() {}, warn: vi.fn(), error() {} };
+  await whileBusy(
+    [2_500, "beforeEndOfTurn"],
+    async ([busy], sim) => {
+      const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
+      for (const method of ["due", "claim"] as const) {
+        const ask = sim.objects[method].bind(sim.objects) as (...request: unknown[]) => never;
+        sim.objects[method] = async (...request: unknown[]) => {
+          for (let turn = 0; turn < 5; turn += 1) await sim.sleep(1).then(() => betweenJobs(busy, () => {}));
+          return ask(...request);
+        };
+      }
+      await betweenJobs(busy, () => busy.host(Counter, { store: sim.objects }));
+      await sim.sleep(40_000);
+    },
+    { logger },
+  );
+  expect(logger.warn.mock.calls.map(([, message]) => message).join()).not.toContain("never answered");
+});
+
+test("a node keeps its strict names while the sources of many streams compute", () =>
+  simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [node] = sim.nodes as unknown as Nodes;
+      const lease = await node.strictNames.register("x", node.spawn(), { wait: true });
+      let ended = 0;
+      async function* source() {
+        for (let item = 0; item < 3; item += 1) {
+          yield item;
+          block(node, 30);
+        }
+        ended += 1;
+      }
+      await betweenJobs(node, () => {
+        for (let count = 0; count < 500; count += 1) node.streams.spawn(source(), { lingerMs: 120_000 });
+      });
+      await sim.eventually(() => ended === 500, { withinMs: 120_000 });
+      expect(lease.isHeld()).toBe(true);
+    },
+  }));

@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
 import { WarningFilter } from "../../../../kernel/logging/warning-filter.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
+import { afterListening } from "../../../../kernel/time/active-time.ts";
 import { monotonicNow, pause } from "../../../../kernel/time/clock.ts";
 import { deferred } from "../../../../runtime/waiting/waits.ts";
 import type { Cluster } from "../../cluster.ts";
@@ -135,13 +136,13 @@ export class StoreProbe {
   async #run(answered: AbortSignal): Promise<void> {
     const { client, cluster, signal } = this.#options;
     const isOver = (): boolean => answered.aborted || signal.aborted;
-    const cancel = cluster.core.clock.after(PATIENCE_MS, () => this.#setStatus("silent"));
+    const cancel = afterListening(client.clock, PATIENCE_MS, () => this.#setStatus("silent"));
     answered.addEventListener("abort", cancel);
     for (let failures = 0; !isOver(); failures += 1) {
       const search = this.isConclusive ? undefined : await this.#search();
       if (isOver()) break;
       let hangs = false;
-      const cancelHang = cluster.core.clock.after(PATIENCE_MS, () => {
+      const cancelHang = afterListening(client.clock, PATIENCE_MS, () => {
         hangs = true;
         if (!isOver()) this.#onHang(search);
       });
@@ -215,7 +216,7 @@ export class StoreProbe {
     send: (request: StoreRequest) => unknown,
     onAnswer: () => unknown,
   ): Promise<StoreResult<unknown>> {
-    const { clock } = this.#options.cluster.core;
+    const { clock } = this.#options.client;
     const result = await sendToStore(clock, timeoutMs, send, onAnswer, () => timeoutMs);
     if ("failure" in result && (isDamage(result.failure) || result.failure instanceof InvalidArgumentError))
       onAnswer();

@@ -26,6 +26,8 @@ export interface StoreNeeds {
 /** One node's access to one store, shared by all object types that use it. Each kind of request has its own queue, so none starves. */
 export class StoreClient {
   readonly store: ObjectStore;
+  /** Knows the node's stalls, which must not count against the store. */
+  readonly clock: Clock;
   readonly delayReason: (() => string | undefined) | undefined;
   readonly loads: StoreQueue;
   readonly saves: StoreQueue;
@@ -45,6 +47,7 @@ export class StoreClient {
   ) {
     const progress = this.#progress;
     this.store = store;
+    this.clock = clock;
     this.delayReason = delayReasonOf(store);
     this.loads = new StoreQueue(clock, progress, {
       storeRequests: limits.storeRequests,

@@ -72,6 +72,15 @@ test("C3: a lookup finds a holder whose votes move between two reads", () => {
   expect(script.effectsOf("found")).toMatchObject([{ holder: RIVAL }]);
 });
 
+test("a lookup reads again soon if a server of its first majority has gone silent", () => {
+  const script = lookingUp();
+  answerRound(script);
+  for (const server of [1, 2]) read(script, server);
+  script.advance(SOON_MS);
+  for (const server of [1, 2]) read(script, server);
+  expect(script.effectsOf("found")).toMatchObject([{ holder: undefined }]);
+});
+
 test("after servers report different holders, a lookup needs two more empty reads to call the name free", () => {
   const script = lookingUp();
   answerRound(script);

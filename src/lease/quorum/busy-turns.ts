@@ -4,8 +4,6 @@ import type { QuorumCore } from "./core.ts";
 interface Turn {
   readonly owner: string;
   readonly forMs: number;
-  /** This node's `stalledMs` when the turn began. */
-  readonly stalledMs: number;
   /** Starts the new waiters that are held back, oldest first. */
   readonly starts: (() => void)[];
   cancel(): void;
@@ -29,7 +27,6 @@ export class BusyTurns {
     this.#turns.set(name, {
       owner,
       forMs,
-      stalledMs: this.#core.stalledMs,
       starts: [],
       cancel: this.#core.after(forMs, () => this.end(name)),
     });
@@ -50,13 +47,13 @@ export class BusyTurns {
   }
 
   /**
-   * Starts a new waiter, in order. If this node has stalled during the turn, it waits for its end, or the node would take the name
-   * back one job after each release. Otherwise it must get its ticket now, to keep its place among the waiters of other nodes.
+   * Starts a new waiter, in order. Between two jobs it waits for the turn to end, or its node would take the name back one job after
+   * each release. On an idle node it must get its ticket now, to keep its place among the waiters of other nodes.
    */
   admit(name: string, timeoutMs: number, start: () => void): void {
     const turn = this.#turns.get(name);
-    if (turn !== undefined && timeoutMs > 2 * turn.forMs && this.#core.stalledMs > turn.stalledMs)
-      turn.starts.push(start);
+    const isBetweenJobs = this.#core.now.monotonicMs - this.#core.stalledAtMs < RESERVATION_MS;
+    if (turn !== undefined && timeoutMs > 2 * turn.forMs && isBetweenJobs) turn.starts.push(start);
     else {
       for (const earlier of turn?.starts.splice(0) ?? []) earlier();
       start();

@@ -35,3 +35,7 @@ export function isNotPrepared(error: unknown): boolean {
 export function isTableMissing(error: unknown): boolean {
   return codeOf(error) === "42P01" || codeOf(error) === "3F000";
 }
+
+export function isOutOfConnections(error: unknown): boolean {
+  return codeOf(error) === "53300";
+}

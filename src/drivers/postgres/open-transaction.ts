@@ -35,11 +35,16 @@ function statusOf(client: TransactionClient): string | undefined {
   return statuses.get(client) ?? (client.native ?? client).getTransactionStatus?.() ?? undefined;
 }
 
+const MAX_AWAITED_STATEMENTS = 16;
+
 export async function isInTransaction(client: TransactionClient): Promise<boolean> {
   const hasStatus = client.connection?.on !== undefined || client.native?.getTransactionStatus !== undefined;
-  // An empty statement fetches the status. It waits behind the program's own, such as a COMMIT that is under way.
-  if (hasStatus && (statusOf(client) === undefined || client.readyForQuery === false))
+  // An empty statement fetches the status. It waits behind the program's own, such as a COMMIT that is under way, or
+  // those with which a `connect` listener sets the connection up.
+  for (let left = MAX_AWAITED_STATEMENTS; hasStatus && left > 0; left -= 1) {
+    if (statusOf(client) !== undefined && client.readyForQuery !== false) break;
     await client.query({ text: ";" });
+  }
   const status = statusOf(client);
   return status === OPEN || status === FAILED;
 }

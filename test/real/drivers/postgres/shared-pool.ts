@@ -68,9 +68,24 @@ export function describeSharedPool(newPool: (options?: PoolConfig) => Pool, newT
   test("the PostgreSQL store follows a search_path that the pool sets on each connection", async () => {
     const { schemas, table, two } = await tenants();
     await write(postgresObjects(newPool(), { table }), "other");
-    const pool = newPool().on("connect", (client) => void client.query(`SET search_path TO ${two}`));
+    const pool = newPool().on("connect", async (client) => {
+      for (const text of ["SELECT 1", "SELECT 2", "SELECT 3", `SET search_path TO ${two}`])
+        await client.query(text);
+    });
     expect(await read(postgresObjects(pool, { table }), A)).toBeUndefined();
     expect(await schemas()).toContain(two);
+  });
+
+  test("the PostgreSQL store finds its schema although the server allows no new connection", async () => {
+    const { pool: admin, schemas, table, two } = await tenants();
+    await admin.query(
+      `CREATE ROLE ${table} LOGIN CONNECTION LIMIT 2; GRANT ALL ON SCHEMA ${two} TO ${table}`,
+    );
+    const connectionString = admin.options.connectionString?.replace(/\/\/[^@]*@/, `//${table}@`);
+    const pool = newPool({ connectionString, max: 2 });
+    await Promise.all([1, 2].map(() => pool.query(`SET search_path TO ${two}`)));
+    await write(postgresObjects(pool, { table }), "kept");
+    expect(await schemas()).toEqual([two]);
   });
 
   test("the PostgreSQL store finds a table later in search_path", async () => {

@@ -4,6 +4,7 @@ import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext, isThenable } from "../../kernel/user-code.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
+import { isBytes } from "../../kernel/values/value-bytes.ts";
 import { checkSpawnOptions, MAX_CONCURRENCY, MAX_MAILBOX } from "../../node/arguments.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
 import { spawnProcess } from "../../node/core.ts";
@@ -76,7 +77,10 @@ export class StreamProcess {
     this.#batchBytes = Math.min(MAX_BATCH_BYTES, bufferBytes / (MAX_PULLS + 4));
     this.#source = new SourceReader(core, {
       sourceName: "The source of a stream",
-      push: (item) => (this.#hasChunks ? this.#pushChunk(item as Buffer | string) : this.#push(item)),
+      push: (item) =>
+        this.#hasChunks && (typeof item === "string" || isBytes(item))
+          ? this.#pushChunk(item)
+          : this.#push(item),
       hasRoom: () => {
         if (this.buffer.makeRoom(this.#waiting.size > 0)) return true;
         if (!context.budget.hasRoom(0)) context.waitForMemory();
@@ -184,7 +188,7 @@ export class StreamProcess {
   }
 
   /** Node.js joins all that a stream has buffered into one chunk, which may not fit in a message. */
-  #pushChunk(chunk: Buffer | string): void {
+  #pushChunk(chunk: Uint8Array | string): void {
     const maxLength = Math.ceil(this.#context.parts.core.message.bytes / 4);
     for (let at = 0, end = 0; at < chunk.length; at = end) {
       end = at + maxLength;

@@ -28,7 +28,7 @@ export class StoreTimeoutError extends Error {
 /** The timer of one request to a store. */
 export class StoreDeadline implements StoreRequest {
   readonly timeoutMs: number;
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, "after" | "listenedMs">;
   readonly #onExpired: (error: StoreTimeoutError) => void;
   readonly #stalledMs: (() => number) | undefined;
   #cancel: Cancel;
@@ -40,7 +40,7 @@ export class StoreDeadline implements StoreRequest {
 
   /** @param stalledMs returns the time since the store answered an earlier request. Each such reply restarts the deadline */
   constructor(
-    clock: Clock,
+    clock: Pick<Clock, "after" | "listenedMs">,
     timeoutMs: number,
     onExpired: (error: StoreTimeoutError) => void,
     stalledMs?: () => number,

@@ -1,3 +1,5 @@
+import { afterActiveTime } from "../../../kernel/time/active-time.ts";
+import type { Clock } from "../../../kernel/time/clock.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import type { StoreRequest } from "../store.ts";
 import { StoreDeadline, transferMs } from "./deadline.ts";
@@ -10,6 +12,9 @@ export type RequestTime = Omit<StoreRequest, "signal">;
  * timeout.
  */
 const DEFAULT_MS = 10_000;
+
+/** A store does not know the node's stalls, so its own timers must tolerate them. */
+const ACTIVE_CLOCK: Pick<Clock, "after"> = { after: (ms, run) => afterActiveTime(realClock, ms, run) };
 
 /**
  * Runs one method of a store with the caller's request, or with a default deadline if there is none.
@@ -32,7 +37,7 @@ export function withRequest<T>(
  */
 export function withDeadline<T>(timeoutMs: number, run: (request: StoreRequest) => Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => {
-    const deadline = new StoreDeadline(realClock, timeoutMs, reject);
+    const deadline = new StoreDeadline(ACTIVE_CLOCK, timeoutMs, reject);
     const start = async (): Promise<T> => run(deadline);
     void start()
       .then(resolve, reject)

@@ -1,4 +1,4 @@
-import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
+import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
 import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
 import { LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "../checking/busy-bounds.ts";
 import { pickBusyNodes, SLOWEST_JOB } from "../plans/busy-nodes.ts";
@@ -97,4 +97,16 @@ function generateLoss(
     ...Array.from({ length: plan.nodes }, (_, other) => ({ kind: "deaf", ...loss, other }) as const),
     ...Array.from({ length: plan.servers }, (_, server) => ({ kind: "mute", ...loss, server }) as const),
   ];
+}
+
+/** A loss that outlasts `requestMs` also takes the probes that follow, so the servers count as unreachable. */
+export function explainsNoQuorum(plan: LeaseTestPlan, span: { beganMs: number; endedMs: number }): boolean {
+  const { requestMs } = leaseTimes(plan.settings);
+  return plan.faults.some(
+    (fault) =>
+      fault.kind === "mute" &&
+      fault.forMs > requestMs &&
+      fault.atMs <= span.endedMs &&
+      fault.atMs + fault.forMs >= span.beganMs,
+  );
 }

@@ -9,6 +9,7 @@ import {
   type SimulationResult,
 } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
+import { explainsNoQuorum } from "./busy-nodes.ts";
 import type { SimulatedLeaseClient } from "./client.ts";
 import { SimulatedLeaseCluster } from "./cluster.ts";
 import { LeaseFaultInjector } from "./faults.ts";
@@ -212,7 +213,8 @@ class LeaseSimulationRun {
           });
         else if (
           this.#testPlan.isOnlySlow === true &&
-          !(open.operation?.kind === "acquire" && open.operation.wait)
+          !(open.operation?.kind === "acquire" && open.operation.wait) &&
+          !(effect.refusal.kind === "noQuorum" && explainsNoQuorum(this.#testPlan, span))
         )
           this.#throwInvariantViolation(
             INVARIANT_SETTLES,

@@ -36,6 +36,8 @@ for (const _ of ports) {
 }
 const headers = { "mcp-session-id": transport.sessionId };
 await transport.terminateSession();
+// The client reports its own abort of the event stream, if the end of that stream has not arrived yet.
+client.onerror = undefined;
 await client.close();
 const { status } = await fetch(nextUrl(), { method: "DELETE", headers });
 console.log(JSON.stringify({ heard, afterEnd: status }));

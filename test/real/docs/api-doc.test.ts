@@ -38,6 +38,7 @@ const REFERENCE_PAGES = [
   "monitors.md",
   "clashes.md",
   "strict-names.md",
+  "streams.md",
   "singletons.md",
   "stopping.md",
   "typed-names.md",

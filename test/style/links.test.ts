@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path/posix";
 import { expect, test } from "vitest";
-import { anchorOf, sectionsOf, withoutCode } from "../support/docs/markdown.ts";
+import { anchorOf, anchorsOf, withoutCode } from "../support/docs/markdown.ts";
 
 /** The docs that ship in the npm package. npm always includes the README and the license. */
 const INSTALLED =
@@ -17,7 +17,7 @@ const FILES = [
 ].filter((name) => !name.includes("node_modules"));
 
 const PAGES = FILES.filter((name) => name.endsWith(".md"));
-const ANCHORS = new Map(PAGES.map((page) => [page, sectionsOf(page).map(({ anchor }) => anchor)]));
+const ANCHORS = new Map(PAGES.map((page) => [page, anchorsOf(page)]));
 
 interface Link {
   readonly page: string;

@@ -114,7 +114,7 @@ async function callOverHttp(url: URL, agent: Agent): Promise<Answer> {
 
 export const bridgeCalls: Benchmark = {
   name: "bridge-calls",
-  what: `calls from outside the cluster to one instance, ${IN_FLIGHT} at a time. The figure is the processor time of the process that serves them`,
+  what: `calls from outside the cluster to one instance, ${IN_FLIGHT} at a time. The figure is the processor time of the process that serves them, user and system. The caller and nats-server do not count`,
   unit: "µs of processor time per call",
   better: "less",
   items: { full: 30_000, quick: 20 },

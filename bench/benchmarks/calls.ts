@@ -87,7 +87,7 @@ export const objectCalls: Benchmark = {
 export const hotObject: Benchmark = {
   ...common,
   name: "hot-object",
-  what: "calls that change one object on another node, each answered when it is saved in Redis",
+  what: "calls that change one object on another node, each answered when it is saved in Redis, which writes no log here",
   servers: { redis: 3 },
   ours: objects(
     "calls to one object of another node, which saves to one Redis server",

@@ -138,7 +138,7 @@ function rowCrowd(name: string, words: string, stamp: unknown): Benchmark {
   return {
     ...crowd,
     name,
-    what: `10 KB of nested rows and ${words}, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it`,
+    what: `10 KB of nested rows and ${words}, published by one node to a group of ${MEMBERS} members on three nodes, until the last has it. Each member gets its own copy of a Date or Buffer, which the plain client neither restores nor copies`,
     items: { full: 1_000, quick: 10 },
     ours: ours(published),
     references: [plainJson(published)],

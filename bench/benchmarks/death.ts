@@ -52,7 +52,7 @@ function killing(name: string, advised: boolean, settings: string): Contestant {
 
 export const death: Benchmark = {
   name: "death",
-  what: "a killed node's names are gone on all others",
+  what: "a killed node's names are gone on all others. An item is one of its names",
   unit: "ms",
   better: "less",
   items: { full: 1_000, quick: 100 },

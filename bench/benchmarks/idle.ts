@@ -41,7 +41,7 @@ function idle(nodes: number, seconds: number): Findings {
 
 export const idleCluster: Benchmark = {
   name: "idle",
-  what: "messages of the bus that a node of an idle cluster receives, with default settings, in simulated time",
+  what: "messages of the bus that a node of an idle cluster receives, with default settings, in simulated time. One node runs, and the others do what it does. The bytes do not include subjects and the protocol of NATS. An item is a second",
   unit: "messages a second at 1,000 nodes",
   better: "less",
   /** Seconds. */

@@ -124,7 +124,7 @@ const transfer: Contestant = {
 
 export const join: Benchmark = {
   name: "join",
-  what: `a node joins a cluster of two nodes with ${NAMES} names`,
+  what: `a node joins a cluster of two nodes with ${NAMES} names. A hold-up is the longest on any of the three nodes, in processor time. In a process that has just started, the first ones are longer, until the code is compiled`,
   unit: "ms",
   better: "less",
   items: { full: NAMES, quick: FEW },

@@ -104,7 +104,7 @@ async function overload(
 
 export const overloadedLock: Benchmark = {
   name: "lock-overload",
-  what: `one lock that is offered ${OVERLOAD} times what it can grant, on ${SERVERS} Redis servers`,
+  what: `one lock that is offered ${OVERLOAD} times what it can grant, on ${SERVERS} Redis servers. An item is a millisecond`,
   unit: "grants a second",
   better: "more",
   // An item is a millisecond of load.

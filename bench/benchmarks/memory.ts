@@ -213,7 +213,7 @@ function decodedStates(bytes: number): Contestant {
 export const objectMemories: readonly Benchmark[] = [1, 10].map((kb) => ({
   ...common,
   name: `object-memory-${kb}k`,
-  what: `the memory that an idle object with ${kb} KB of state takes`,
+  what: `the memory that an idle object with ${kb} KB of state takes, after garbage collection. The store keeps nothing`,
   items: { full: 5_000, quick: 1_000 },
   rounds: 3,
   ours: idleObjects(kb * 1_000),

@@ -109,5 +109,5 @@ function overload(
 
 export const overloads: readonly Benchmark[] = [
   ...LOADS.map((load) => overload("process", "a process", openProcess, load)),
-  ...LOADS.map((load) => overload("object", "an object in Redis", openObject, load)),
+  ...LOADS.map((load) => overload("object", "an object that saves each call in Redis", openObject, load)),
 ];

@@ -72,7 +72,7 @@ INSERT INTO account SELECT key::text, '{"count":0}' FROM generate_series(0, ${sh
 function row(name: string, who: string, shape: Shape, items: number): Benchmark {
   return {
     name,
-    what: `changes saved in PostgreSQL, ${who}`,
+    what: `changes saved in PostgreSQL, ${who}. Both contestants have a pool of ten connections, and fsync is off`,
     unit: "changes a second",
     better: "more",
     items: { full: items, quick: 64 },

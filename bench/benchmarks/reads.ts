@@ -15,6 +15,7 @@ const BATCH = 500;
 
 /** Of processor time, in microseconds: a slow reader does not get through all items. */
 const ROUND_US = 300_000;
+const ROUND_LIMIT = `A round ends after at most ${ROUND_US / 1_000} ms of processor time`;
 
 /**
  * Reads in a loop, and finds how many nanoseconds one takes: of processor time, so that what others do on the machine meanwhile
@@ -63,7 +64,7 @@ function whereisAmong(row: string, count: number): Benchmark {
   return {
     ...common,
     name: row,
-    what: `one look at who holds a name, of ${count}`,
+    what: `one look at who holds a name, of ${count}. ${ROUND_LIMIT}`,
     ours: {
       name: "rollcall",
       does: "names.whereis() of all names in turn, on the node that holds them",
@@ -101,7 +102,7 @@ function membersOf(name: string, count: number, method: "members" | "sharedMembe
   return {
     ...common,
     name,
-    what: `one look at the ${count} members of a group`,
+    what: `one look at the ${count} members of a group. ${ROUND_LIMIT}`,
     ours: {
       name: "rollcall",
       does: `groups.${method}() of a group that does not change meanwhile`,

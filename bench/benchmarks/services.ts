@@ -94,7 +94,7 @@ async function readStream(client: Client, items: number): Promise<void> {
 function signalRow(signal: NodeJS.Signals): Benchmark {
   return {
     name: `service-${signal.toLowerCase()}`,
-    what: `${READERS} reads of ${READ_MS} ms are under way, and one of ${INSTANCES.full} instances gets ${signal}. An item is a read that it answers before that`,
+    what: `${READERS} reads of ${READ_MS} ms are under way, and one of ${INSTANCES.full} instances gets ${signal}. An item is a read that it answers before that. Reads go on until 1 s after its exit, and the figures count from the signal on`,
     unit: "failed reads",
     better: "less",
     items: { full: 500, quick: 1 },
@@ -126,7 +126,7 @@ export const serviceRows: readonly Benchmark[] = [
   },
   {
     name: "service-meta",
-    what: `as service-calls, but each read carries a user in its meta, which one middleware checks`,
+    what: `as service-calls, but each read carries a user in its meta, which one middleware checks. Rollcall makes a new handle for each read, and checks in around`,
     unit: "calls a second",
     better: "more",
     quickAlone: true,

@@ -241,7 +241,7 @@ export const socketIoRows: readonly Benchmark[] = [
     {
       ...EMITS,
       name: "socket-io-rooms",
-      what: `emits into ${ROOMS.full} rooms of ${ROOM_SIZE} sockets on one other of ${SERVERS} servers, ${PACING}`,
+      what: `emits of an object with 100 characters of text into ${ROOMS.full} rooms of ${ROOM_SIZE} sockets on one other of ${SERVERS} servers, ${PACING}`,
       items: { full: 60_000, quick: 20 },
     },
     emits(1),
@@ -251,7 +251,7 @@ export const socketIoRows: readonly Benchmark[] = [
       ...EMITS,
       ...TO_ALL,
       name: "socket-io-all",
-      what: `emits to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, one in a turn. The clients are in a further process, and only count frames`,
+      what: `the emits of socket-io-rooms to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, one in a turn. The clients are in a further process, and only count frames`,
     },
     emitsToAll(1),
   ),
@@ -267,7 +267,7 @@ export const socketIoRows: readonly Benchmark[] = [
   row(
     {
       name: "socket-io-bytes",
-      what: "what a server without members reads from NATS or Redis during emits into rooms, in whole bytes",
+      what: "what a server without members reads from NATS or Redis during emits into rooms, in whole bytes. Heartbeats count too",
       unit: "bytes per emit",
       better: "less",
       items: { full: 30_000, quick: 20 },

@@ -141,7 +141,7 @@ function fileRow(isDistant: boolean) {
 export const streamRows: readonly Benchmark[] = [
   {
     name: "stream-tokens",
-    what: `${STREAMS} streams of ${1_000 / TOKEN_MS} tokens a second, read in another process. The time is that of both processes and the servers`,
+    what: `${STREAMS} streams of ${1_000 / TOKEN_MS} tokens a second, read in another process. The time is that of both processes and the servers. It needs Linux`,
     unit: "µs of processor time per token",
     better: "less",
     items: { full: 12_500, quick: STREAMS },
@@ -153,7 +153,7 @@ export const streamRows: readonly Benchmark[] = [
       { source: tokens, read: readTokens },
       {
         name: "resumable-stream",
-        does: "a request calls createNewResumableStream(), and the caller reads resumeExistingStream(). Each process has one node-redis client that publishes and one that subscribes",
+        does: "on Redis, a request calls createNewResumableStream(), and the caller reads resumeExistingStream(). Each process has one node-redis client that publishes and one that subscribes",
         system: resumableStream,
       },
     ),
@@ -166,7 +166,7 @@ export const streamRows: readonly Benchmark[] = [
   },
   {
     name: DISTANT_ROW,
-    what: `as stream-file, with a round trip of ${ROUND_TRIP_MS} ms between the reader and NATS`,
+    what: `as stream-file, through a proxy that adds a round trip of ${ROUND_TRIP_MS} ms between the reader and NATS`,
     items: { full: 500, quick: 4 },
     ...fileRow(true),
   },

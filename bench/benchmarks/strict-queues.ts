@@ -98,7 +98,7 @@ function queue(name: string, where: string, servers: Servers, store: Store): Ben
   const { few, many, most } = WAITERS;
   return {
     name: `queue-${name}`,
-    what: `one strict name that ${many} waiters take in turn, on ${where}`,
+    what: `one strict name that ${many} waiters take in turn, on ${where}. Each queues again after its turn, and a round ends early after ${MAX_ROUND_MS} ms`,
     unit: "grants a second",
     better: "more",
     items: { full: 3_000, quick: 20 },

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
+import { rollcallVersion } from "../results/machine-facts.ts";
 import { replaceWritten } from "../results/report.ts";
 import { buildWorkers } from "../runner/build.ts";
 import { TIMEOUT_MS } from "./load/pair.ts";
@@ -94,7 +95,7 @@ async function runWorker<T>(program: string, options: object, timeout = 0): Prom
 
 function measuredOn(): string {
   const machine = `${cpus().length} cores (${cpus()[0]?.model}), Node.js ${process.version}`;
-  return `measured on ${new Date().toISOString().slice(0, 10)}: ${machine}`;
+  return `measured on ${new Date().toISOString().slice(0, 10)} with Rollcall ${rollcallVersion()}: ${machine}`;
 }
 
 function publish(curves: readonly Curve[], docs: string | undefined): void {

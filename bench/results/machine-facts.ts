@@ -1,9 +1,12 @@
 import { spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { cpus, loadavg, release, type } from "node:os";
 import { HAS_ERLANG } from "../baselines/erlang.ts";
 
 /** What a figure must not be read without. */
 export interface MachineFacts {
+  /** The version that is measured. */
+  readonly rollcall: string;
   readonly cores: number;
   readonly processor: string;
   readonly system: string;
@@ -18,6 +21,7 @@ export interface MachineFacts {
 export function machineFacts(): MachineFacts {
   const processors = cpus();
   return {
+    rollcall: rollcallVersion(),
     cores: processors.length,
     processor: processors[0]?.model ?? "unknown",
     system: `${type()} ${release()}`,
@@ -26,6 +30,10 @@ export function machineFacts(): MachineFacts {
     erlang: HAS_ERLANG ? erlangRelease() : null,
     loadAverage: loadavg().map((load) => Math.round(load * 100) / 100),
   };
+}
+
+export function rollcallVersion(): string {
+  return JSON.parse(readFileSync(new URL("../../package.json", import.meta.url), "utf8")).version;
 }
 
 function erlangRelease(): string {

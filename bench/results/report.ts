@@ -44,16 +44,16 @@ function writeFigures(report: BenchReport): string {
   return [describeRun(report), "", ...tableOf(rows.flatMap(linesOf)), ...failed].join("\n");
 }
 
-/** The rounds, date and machine of a run. */
+/** The rounds, date, version and machine of a run. */
 export function describeRun({ startedAt, machine, quick, rows }: BenchReport): string {
-  const { cores, processor, system, node, natsServer, erlang, loadAverage } = machine;
+  const { rollcall, cores, processor, system, node, natsServer, erlang, loadAverage } = machine;
   const peer = erlang === null ? ". Erlang was left out: `erl` is not on the PATH" : `, Erlang/OTP ${erlang}`;
   const counts = rows.map((row) => row.rounds);
   const [least, most] = [Math.min(...counts), Math.max(...counts)];
   const rounds =
     most === 1 ? "One round" : `Medians of ${least === most ? most : `${least} to ${most}`} rounds`;
   return [
-    `${rounds} each, measured on ${startedAt.slice(0, 10)}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}${peer}. Load average at the start: ${loadAverage.join(", ")}.`,
+    `${rounds} each, measured on ${startedAt.slice(0, 10)} with Rollcall ${rollcall}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}${peer}. Load average at the start: ${loadAverage.join(", ")}.`,
     ...(quick ? ["", "**A quick run:** it shows that the bench works, and judges nothing."] : []),
   ].join("\n");
 }

@@ -24,7 +24,7 @@ function reportOf(name: string, ours: number, references: Record<string, number>
     ours: outcome(["rollcall", ours]),
     references: Object.entries(references).map(outcome),
   };
-  const machine = { cores: 64, loadAverage: [0] };
+  const machine = { rollcall: "1.2.3", cores: 64, loadAverage: [0] };
   return JSON.parse(
     JSON.stringify({ startedAt: "2001-02-03T04:05:06Z", machine, rows: [row], failures: [] }),
   );
@@ -60,9 +60,9 @@ test("every label refers to an existing benchmark and reference", () => {
   );
 });
 
-test("both pages get the same date, machine and ratios", () => {
+test("both pages get the same date, version, machine and ratios", () => {
   for (const page of pagesOf(reportOf("call", 100, { "plain request": 400 }))) {
-    expect(page).toContain("Medians of 3 rounds each, measured on 2001-02-03: 64 cores");
+    expect(page).toContain("Medians of 3 rounds each, measured on 2001-02-03 with Rollcall 1.2.3: 64 cores");
     expect(page).toContain("request | 400 | 0.25 |");
     expect(page).toContain("request | 500 | 0.40 |");
   }

@@ -39,6 +39,7 @@ const row: Row = {
 
 function bench(rows: readonly Row[], quick: boolean): BenchReport {
   const machine = {
+    rollcall: "1.2.3",
     cores: 2,
     processor: "some processor",
     system: "Linux",

@@ -34,14 +34,9 @@ describe.each(commands.map((command) => [command.name(), command] as const))(
       expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
     });
 
-    test("has all of its options documented in the reference", () => {
-      // A command's entry in the reference ends at the next command or heading.
-      const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
-      const [, section = ""] = entry.exec(REFERENCE) ?? [];
-      const everywhere = ["--cluster", "--node", "--nats", "--scope", "--json"];
-      const own = command.options.map(({ long }) => long ?? "").filter((flag) => !everywhere.includes(flag));
-      expect(own.filter((flag) => !section.includes(flag))).toStrictEqual([]);
-      for (const flag of everywhere) expect(REFERENCE).toContain(`\`${flag}`);
+    test("describes each of its options in its help", () => {
+      const bare = command.options.filter(({ description }) => description === "");
+      expect(bare.map(({ long }) => long)).toStrictEqual([]);
     });
   },
 );

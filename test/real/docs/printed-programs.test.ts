@@ -96,9 +96,15 @@ follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a devi
   for (const gateway of gateways) await interrupt(gateway);
 });
 
-const SERVICE_GUIDE = "docs/guides/call-a-service.md";
+const SERVICE_GUIDE = "docs/guides/worker-pool.md";
 
-follow(SERVICE_GUIDE, "two copies of the service answer a call, and both get a broadcast", async (reader) => {
+follow(SERVICE_GUIDE, "a service answers, and a pool finishes its jobs", async (reader) => {
+  await callService(reader);
+  await stopWorker(reader);
+});
+
+/** Two copies of the service answer a call, and both get a broadcast. */
+async function callService(reader: DocReader): Promise<void> {
   await reader.save("service.mjs");
   await reader.save("client.mjs");
   const port = await freePort();
@@ -114,7 +120,21 @@ follow(SERVICE_GUIDE, "two copies of the service answer a call, and both get a b
   expect(JSON.stringify((await page.get("/v1/nodes")).body)).toMatch(/"name":"[^"]+-service-\w+"/);
   await Promise.all(copies.map(interrupt));
   await eventually(async () => !(await isListed()));
-});
+}
+
+/** All jobs finish although a worker is stopped. */
+async function stopWorker(reader: DocReader): Promise<void> {
+  await reader.save("worker.mjs");
+  await reader.save("submit.mjs");
+  const start = () => ready(reader.start("node worker.mjs"), "ready");
+  const workers = await Promise.all([start(), start()]);
+  const submitted = reader.run("node submit.mjs");
+  for (const worker of workers) await worker.says("resizing");
+  await interrupt(workers[0]);
+  expect((await submitted).match(/^small-\d+\.png$/gm)).toHaveLength(10);
+  const begun = workers.flatMap(({ lines }) => lines.filter((line) => line.startsWith("resizing")));
+  expect(begun.sort()).toEqual(Array.from({ length: 10 }, (_, index) => `resizing ${index}.png`));
+}
 
 test("the Python example of the HTTP API calls the guide's service", async () => {
   await using reader = await DocReader.open(archive, SERVICE_GUIDE);
@@ -183,19 +203,6 @@ test("the guide's service fails no read when the embedded bus host is killed", a
   const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
   await busHost.kill();
   await expectNoFailedRead("killed");
-});
-
-follow("docs/guides/worker-pool.md", "all jobs finish although a worker is stopped", async (reader) => {
-  await reader.save("worker.mjs");
-  await reader.save("submit.mjs");
-  const start = () => ready(reader.start("node worker.mjs"), "ready");
-  const workers = await Promise.all([start(), start()]);
-  const submitted = reader.run("node submit.mjs");
-  for (const worker of workers) await worker.says("resizing");
-  await interrupt(workers[0]);
-  expect((await submitted).match(/^small-\d+\.png$/gm)).toHaveLength(10);
-  const begun = workers.flatMap(({ lines }) => lines.filter((line) => line.startsWith("resizing")));
-  expect(begun.sort()).toEqual(Array.from({ length: 10 }, (_, index) => `resizing ${index}.png`));
 });
 
 async function say(tab: Page, text: string): Promise<void> {
@@ -367,22 +374,20 @@ follow(
   },
 );
 
-follow(
-  "docs/guides/one-owner-per-user.md",
-  "the rate limit holds across servers and kills",
-  async (reader) => {
-    await reader.save("login.mjs");
-    const login = (device: string, answer: string) =>
-      ready(reader.start(`node login.mjs ann ${device}`), answer);
-    const servers = [
-      await login("phone", "ann has phone (owner"),
-      await login("laptop", "ann has phone, laptop (owner"),
-      await login("tablet", "refused: Too many devices."),
-    ];
-    await Promise.all(servers.map((server) => server.kill()));
-    await interrupt(await login("tablet", "refused: Too many devices."));
-  },
-);
+test("the first object of objects.md keeps its state across servers and kills", async () => {
+  const page = "docs/objects.md";
+  await using reader = await DocReader.open(archive, page);
+  const [code = ""] = codeOf(await readFile(page, "utf8")).files;
+  await writeFile(join(reader.folder, "list.mjs"), code.replace("await node.drain();", ""));
+  const add = async (length: number): Promise<OsProcess> => {
+    const server = await ready(reader.shell("node list.mjs"), "'milk' ]");
+    expect(server.lines).toContain(`${length}`);
+    return server;
+  };
+  const servers = [await add(1), await add(2), await add(3)];
+  await Promise.all(servers.map((server) => server.kill()));
+  await add(4);
+});
 
 const CHAIN_GUIDE = "docs/guides/chain-services.md";
 

@@ -39,8 +39,8 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["../README", "// app.mjs"]], prints: "leads" },
   {
     samples: [
-      ["guides/call-a-service", "// service.mjs"],
-      ["guides/call-a-service", "// client.mjs"],
+      ["guides/worker-pool", "// service.mjs"],
+      ["guides/worker-pool", "// client.mjs"],
     ],
     prints: "an apple costs 12; clearing apple",
   },
@@ -83,10 +83,8 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "small-9.png",
   },
   { samples: [["guides/run-a-job-once", "// job.mjs"]], prints: "report for 2023-" },
-  { samples: [["guides/one-owner-per-user", "// login.mjs"]], prints: "has phone" },
   {
     samples: [
-      ["api", "await node.drain()"],
       ["limits", "startNode("],
       ["processes", "doubler"],
     ],

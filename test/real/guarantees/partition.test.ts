@@ -214,7 +214,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
     ["returns an invalid result", "junk"],
     ["never returns", "never"],
   ] as const)(
-    "if a name conflict resolver %s, the default winner is used and the error is logged (guarantee A3)",
+    "if a clash resolver %s, the default winner is used and the error is logged (guarantee A3)",
     async (_label, scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);

@@ -63,7 +63,7 @@ function testNothingIsLost(workers: () => readonly Worker[], reports: () => read
     await expectAllGroupMembers(workers(), reports());
   });
 
-  test("a NATS outage causes no conflict between registered names", () => {
+  test("a NATS outage causes no clash between registered names", () => {
     for (const worker of workers()) expect(worker.seen("resolving")).toEqual([]);
   });
 }

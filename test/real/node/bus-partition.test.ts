@@ -102,7 +102,7 @@ function testHealedCluster(result: () => PartitionResult): void {
     await expectAllGroupMembers(cluster.workers, reports);
   });
 
-  test("after a partition heals, all but one holder of a duplicate name exit with a conflict error", async () => {
+  test("after a partition heals, all but one holder of a duplicate name exit with a nameClash reason", async () => {
     const { cluster, contenders } = result();
     const winners = await holders(cluster.workers[1]);
     const exits = cluster.workers.flatMap((worker) => worker.seen("exited"));
@@ -131,7 +131,7 @@ describe.concurrent.each<[string, NodeSetup]>([
   });
   afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
-  test("the conflict resolver runs once per duplicate name, and receives the holders oldest first", () => {
+  test("the clash resolver runs once per duplicate name, and receives the holders oldest first", () => {
     for (const [name, runs] of result.runs) {
       expect(runs.map(({ contenders }) => contenders.map(({ pid }) => pid))).toEqual([
         result.contenders.get(name),
@@ -150,7 +150,7 @@ describe.concurrent("three nodes are partitioned into three sides, and healed", 
   });
   afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
-  test("after a three-way partition heals, each name conflict is resolved only once", () => {
+  test("after a three-way partition heals, each name clash is resolved only once", () => {
     for (const [name, runs] of result.runs) {
       const shown = runs.map(({ contenders }) => contenders.map(({ pid }) => pid));
       expect(new Set(shown.flat())).toEqual(new Set(result.contenders.get(name)));

@@ -460,7 +460,7 @@ describe.concurrent("programs that use the installed package", () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);
   });
 
-  test("the installed package's HTTP add-on serves registered names and the dashboard", async () => {
+  test("the installed package's HTTP add-on serves registered names and the live page", async () => {
     expect(await node("http.mjs", nats.url)).toEqual({ meta: { floor: 2 }, page: 200 });
   });
 

@@ -13,7 +13,7 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
 }
 
 describe("when the node that approves a name is unreachable", () => {
-  test("a hung coordinator node delays a name registration by at most the configured timeout", () => {
+  test("a hung arbiter delays a name registration by at most the configured timeout", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -26,7 +26,7 @@ describe("when the node that approves a name is unreachable", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("registrations do not wait for a coordinator that has been declared down", () => {
+  test("registrations do not wait for an arbiter that has been declared down", () => {
     const { cluster, nodes } = three("down");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();

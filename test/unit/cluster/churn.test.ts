@@ -26,7 +26,7 @@ test("every name operation gets a result or an error that the caller can act on"
   expect([...codes].sort()).toEqual(["NAME_TAKEN", "NO_SUCH_NAME", "NO_SUCH_PROCESS"]);
 });
 
-test("without a partition or crash, no name conflict occurs and no process is ended", () => {
+test("without a partition or crash, no name clash occurs and no process is ended", () => {
   expect(reports.filter(({ clashes, exits }) => clashes + exits > 0)).toEqual([]);
 });
 

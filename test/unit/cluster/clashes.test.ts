@@ -41,8 +41,8 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
   expect(cluster.clashes.length).toBe(1);
 }
 
-describe("name conflict after a two-way partition heals", () => {
-  test("a name conflict is resolved exactly once, by the node that registered the name first", () => {
+describe("name clash after a two-way partition heals", () => {
+  test("a name clash is resolved exactly once, by the node that registered the name first", () => {
     const { cluster, nodes, older, newer } = meet("once");
     agree(cluster, nodes, older);
     expect(cluster.clashes[0]?.contenders.map(({ pid, meta }) => [pid, meta])).toEqual([
@@ -52,7 +52,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.map((node) => node.machine.counters()["tables.resolverRuns"])).toEqual([1, 0, 0, 0]);
   });
 
-  test("a name conflict terminates only the losing process, and its exit reason names the conflict", () => {
+  test("a name clash terminates only the losing process, and its exit reason names the clash", () => {
     const { cluster, nodes, second, older, newer } = meet("ends");
     agree(cluster, nodes, older);
     const reason = { kind: "nameClash", name: "x", winner: older };
@@ -60,7 +60,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.flatMap((node) => node.exits).length).toBe(1);
   });
 
-  test("a name conflict's loser is terminated only after the winner's node records the result", () => {
+  test("a name clash's loser is terminated only after the winner's node records the result", () => {
     for (const seed of ["pinned 1", "pinned 2", "pinned 3"]) {
       const { cluster, first, second } = meet(seed);
       const verdicts = (): number => first.nameEvents.filter(({ kind }) => kind === "clash").length;
@@ -70,7 +70,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("watchers are told when a process loses its name because of a conflict", () => {
+  test("watchers are told when a process loses its name because of a clash", () => {
     const { cluster, nodes, older, newer } = meet("watched");
     agree(cluster, nodes, older);
     const ends = nodes.flatMap((node) => node.nameEvents.filter((event) => event.kind === "unregistered"));
@@ -82,7 +82,7 @@ describe("name conflict after a two-way partition heals", () => {
 
   // 1. c loses x to a, and announces that.
   // 2. d, on the same side as c, has not met a or b yet and sees x as free.
-  test("the losing side of a name conflict cannot immediately register the name again", () => {
+  test("the losing side of a name clash cannot immediately register the name again", () => {
     for (const seed of ["stood by 1", "stood by 2", "stood by 3"]) {
       const { cluster, nodes, older } = meet(seed);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -100,7 +100,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("a name conflict's loser cannot regain the name while a node's view of the cluster is stale", () => {
+  test("a name clash's loser cannot regain the name while a node's view of the cluster is stale", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -118,7 +118,7 @@ describe("name conflict after a two-way partition heals", () => {
   // 1. a registers x. c is partitioned away and registers it too.
   // 2. b takes x over from a, and a learns of that late.
   // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
-  test("all nodes agree on a name conflict's winner even if the loser had just taken the name over", () => {
+  test("all nodes agree on a name clash's winner even if the loser had just taken the name over", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");
@@ -141,7 +141,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("the loser of a name conflict stays alive if the resolver chooses to only notify it", () => {
+  test("the loser of a name clash stays alive if the resolver chooses to only notify it", () => {
     const { cluster, nodes, first, older, newer } = meet("told", ({ contenders }) => ({
       winner: contenders[1]?.pid ?? "none",
       losers: "notify",
@@ -152,7 +152,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
   });
 
-  test("a conflict frees the name and notifies both processes if the resolver keeps neither", () => {
+  test("a clash frees the name and notifies both processes if the resolver keeps neither", () => {
     const { cluster, nodes, older, newer } = meet("none", () => ({ winner: "none", losers: "notify" }));
     agree(cluster, nodes, undefined);
     const notified = nodes.flatMap((node) => node.notices.map((notice) => notice.pid));
@@ -162,7 +162,7 @@ describe("name conflict after a two-way partition heals", () => {
     for (const node of nodes) expect(node.machine.counters()["tables.decisions"]).toBe(0);
   });
 
-  test("a name conflict is resolved by the default rule if the resolver picks an unknown process", () => {
+  test("a name clash is resolved by the default rule if the resolver picks an unknown process", () => {
     const { cluster, nodes, first, older } = meet("junk", () => ({
       winner: "nobody@0/1" as Pid,
       losers: "notify",
@@ -171,7 +171,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(first.machine.counters()["tables.resolverFailures"]).toBe(1);
   });
 
-  test("a healed partition causes no name conflict when both sides have the same holder", () => {
+  test("a healed partition causes no name clash when both sides have the same holder", () => {
     const cluster = new MachineCluster({ seed: "same" });
     const nodes = cluster.startMany(["a", "b", "c", "d"]);
     const holder = (nodes[0] as MachineNode).spawn();
@@ -185,7 +185,7 @@ describe("name conflict after a two-way partition heals", () => {
     for (const node of nodes) expect(node.holder("x")).toBe(holder);
   });
 
-  test("the remaining nodes agree on a name if the node resolving its conflict dies midway", () => {
+  test("the remaining nodes agree on a name if the node resolving its clash dies midway", () => {
     const { cluster, nodes, first, newer } = meet("dies");
     cluster.runUntil(() => cluster.clashes.length > 0, 20_000);
     first.kill();
@@ -197,8 +197,8 @@ describe("name conflict after a two-way partition heals", () => {
   });
 });
 
-describe("name conflict after a three-way partition heals", () => {
-  test("a three-way name conflict ends with one holder, and no conflict is resolved twice", () => {
+describe("name clash after a three-way partition heals", () => {
+  test("a three-way name clash ends with one holder, and no clash is resolved twice", () => {
     for (let round = 0; round < 10; round += 1) {
       const cluster = new MachineCluster({ seed: `three-${round}`, delayMs: [0.1, 40] });
       const nodes = cluster.startMany(["a", "b", "c"]);

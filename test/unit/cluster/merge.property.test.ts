@@ -122,7 +122,7 @@ const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
     ],
   ],
   [
-    "a name is registered again while its conflict is being resolved",
+    "a name is registered again while its clash is being resolved",
     [
       { kind: "register", node: 2, name: 0, pid: 4 },
       { kind: "restart", node: 0 },

@@ -41,7 +41,7 @@ test("a replaced name registration never reappears on any node", () => {
   expect(reports.flatMap(({ staleReads }) => staleReads)).toEqual([]);
 });
 
-test("name races, handovers, joins and leaves cause no conflict, process exit or false node failure", () => {
+test("name races, handovers, joins and leaves cause no clash, process exit or false node failure", () => {
   expect(reports.map(({ clashes, exits }) => clashes + exits)).toEqual(SEEDS.map(() => 0));
   expect(reports.flatMap(({ downs }) => downs)).toEqual([]);
 });

@@ -58,7 +58,7 @@ describe("reordered messages", () => {
   // 1. a holds a name, and b takes it over.
   // 2. c takes it over from b.
   // 3. a receives c's entry before b's. c's entry must also replace a's, or a would see a conflict with c.
-  test("two takeovers of a name that arrive out of order cause no conflict", () => {
+  test("two takeovers of a name that arrive out of order cause no clash", () => {
     const all = takenOver("takeovers");
     const { cluster, nodes, pids } = all;
     const [a, , c] = nodes;
@@ -71,7 +71,7 @@ describe("reordered messages", () => {
   // 1. a holds a name. b takes it over and releases it.
   // 2. c registers it, because the arbiter knows that it is free.
   // 3. a receives c's entry before b's.
-  test("a name's new registration causes no conflict if it arrives before the old one's release", () => {
+  test("a name's new registration causes no clash if it arrives before the old one's release", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -221,7 +221,7 @@ describe("joining a namespace", () => {
   // 1. b opens a scope, and a, which has it open, is notified.
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
-  test("a name takeover causes no conflict while the new holder's node is still joining the namespace", () => {
+  test("a name takeover causes no clash while the new holder's node is still joining the namespace", () => {
     const { cluster, nodes, pids } = startThreeNodes("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");

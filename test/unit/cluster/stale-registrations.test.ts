@@ -75,7 +75,7 @@ describe("changing name holders over slow links", () => {
     expect(runs.flatMap(({ staleReads }) => staleReads)).toEqual([]);
   });
 
-  test("changing name holders over slow links causes no conflict and leaks no state", () => {
+  test("changing name holders over slow links causes no clash and leaks no state", () => {
     for (const { cluster } of runs) {
       expect(cluster.clashes).toEqual([]);
       expect(cluster.convergenceProblem).toBeUndefined();

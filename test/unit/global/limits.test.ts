@@ -109,7 +109,7 @@ test("the queue of pending operations on one name is bounded", () => {
   expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
 });
 
-test("a name's coordinator limits how many requests it queues", () => {
+test("a name's arbiter limits how many requests it queues", () => {
   const context = new FakeNameContext();
   const arbiter = new Arbiter(context, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];

@@ -38,7 +38,7 @@ function won(name: string, node: NodeId): NamePut {
 test.each<[string, (machine: NameMachine) => void]>([
   ["goes down", (machine) => machine.peerDown(b, { kind: "normal" }, 0)],
   ["reconnects after it declared this node down", (machine) => machine.peerRejoined(b, 0)],
-])("a name conflict's lock is released when the node that took the lock %s", (_how, end) => {
+])("a name clash's lock is released when the node that took the lock %s", (_how, end) => {
   const { ask, machine } = setUp();
   ask(b, { kind: "promise", clash: "first" });
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "busy" } });
@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("a node tells a coordinator that a name is in use only while it holds or requests the name", () => {
+test("a node tells an arbiter that a name is in use only while it holds or requests the name", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),
@@ -54,7 +54,7 @@ test("a node tells a coordinator that a name is in use only while it holds or re
   expect(answers).toMatchObject([{ stands: true }, { stands: false }, { stands: false }]);
 });
 
-test("a snapshot includes a name conflict's result while the winner stays registered", () => {
+test("a snapshot includes a name clash's result while the winner stays registered", () => {
   const { machine } = setUp(won("x", a));
   machine.apply(b, 1, won("x", b));
   expect(machine.ownEntries()[0]?.operation.settled).toEqual(won("x", a).settled);
@@ -64,7 +64,7 @@ test("a snapshot includes a name conflict's result while the winner stays regist
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "a name conflict is reported only once even if %s() applies two snapshots that contain it",
+  "a name clash is reported only once even if %s() applies two snapshots that contain it",
   (method) => {
     const { events, machine } = setUp();
     for (const upTo of [1, 2]) machine[method](b, upTo, [{ sequence: 1, operation: won("y", b) }]);

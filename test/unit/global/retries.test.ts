@@ -85,8 +85,8 @@ describe("lost messages", () => {
   });
 });
 
-describe("an unresponsive name coordinator", () => {
-  test("queued operations on a name wait only one timeout in total for its unresponsive coordinator", () => {
+describe("an unresponsive arbiter", () => {
+  test("queued operations on a name wait only one timeout in total for its unresponsive arbiter", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -100,7 +100,7 @@ describe("an unresponsive name coordinator", () => {
     expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
   });
 
-  test("another node takes over coordinating a name as soon as its coordinator goes down", () => {
+  test("another node becomes a name's arbiter as soon as the former one goes down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     cluster.pause(b);
@@ -110,7 +110,7 @@ describe("an unresponsive name coordinator", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "registering a name waits only one timeout in total when all coordinators are %s",
+    "registering a name waits only one timeout in total when all arbiters are %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -143,7 +143,7 @@ describe("an unresponsive name coordinator", () => {
   });
 });
 
-test("a coordinator with an outdated view of the registry does not grant a name that is taken", () => {
+test("an arbiter with an outdated view of the registry does not grant a name that is taken", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -158,7 +158,7 @@ test("a coordinator with an outdated view of the registry does not grant a name 
   expect(request.answer).toMatchObject({ error: { holder } });
 });
 
-test("a just-released name can be registered even if its coordinator learns of the release late", () => {
+test("a just-released name can be registered even if its arbiter learns of the release late", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -186,7 +186,7 @@ test("pending name requests are resent to a peer that rejoins", () => {
   c.hold(granted);
 });
 
-describe("replies from a name's coordinator", () => {
+describe("replies from a name's arbiter", () => {
   /** Node a sends a claim to arbiter b, whose messages are all dropped. The test sends b's replies itself. */
   function claiming(cluster: NameCluster) {
     const { a, b } = cluster;
@@ -204,7 +204,7 @@ describe("replies from a name's coordinator", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("a name request's timeout is extended when the coordinator reports it as queued", () => {
+  test("a name request's timeout is extended when the arbiter reports it as queued", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.run(ARBITER_TIMEOUT_MS - 1);

@@ -170,7 +170,7 @@ const LABELS: Record<string, string> = {
   handler: "a process's message handler",
   listener: "a topic listener",
   onNotice: "a process's onNotice hook",
-  resolver: "a name conflict resolver",
+  resolver: "a clash resolver",
   call: "an object's method",
   read: "an object's read-only method",
   after: "an object's after-save callback",

@@ -77,7 +77,7 @@ describe("invalid options", () => {
     ["a node name with a space", { cluster: "c", name: "a b" }, "name", /letters, digits/],
     ["a bus option given as a URL string", { cluster: "c", bus: "nats://x" }, "bus", /natsBus\(\)/],
     [
-      "a conflict resolver that is not a function",
+      "a clash resolver that is not a function",
       { cluster: "c", resolve: "keepOldest" },
       "resolve",
       /a function/,

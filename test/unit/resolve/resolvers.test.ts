@@ -17,7 +17,7 @@ import { clashOf } from "./clashes.ts";
 const three = clashOf(["a", "b", "c"]);
 const [first, second, third] = three.contenders.map((contender) => contender.pid);
 
-describe("built-in conflict resolvers", () => {
+describe("built-in clash resolvers", () => {
   test.each([
     ["keepOldest keeps the oldest registration", keepOldest, { keep: first, losers: "exit" }],
     ["keepNewest keeps the newest registration", keepNewest, { keep: third, losers: "exit" }],
@@ -41,28 +41,28 @@ describe("built-in conflict resolvers", () => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 
-  test("the name conflict resolvers randomExit and randomNotify pick the same winner", () => {
+  test("the clash resolvers randomExit and randomNotify pick the same winner", () => {
     expect(randomExit(three)).toMatchObject({ losers: "exit" });
     expect(randomNotify(three)).toMatchObject({ losers: "notify" });
     expect(keptBy(randomExit, three)).toBe(keptBy(randomNotify, three));
   });
 });
 
-describe("random conflict resolvers", () => {
-  test("resolving a name conflict by random choice picks the same winner on every node", () => {
+describe("random clash resolvers", () => {
+  test("resolving a name clash by random choice picks the same winner on every node", () => {
     for (const { clash } of clashes(50)) {
       expect(keptBy(randomExit, structuredClone(clash))).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("the random conflict resolver picks the same winner in any input order", () => {
+  test("the random clash resolver picks the same winner in any input order", () => {
     for (const { clash } of clashes(50)) {
       const reversed = { ...clash, contenders: clash.contenders.toReversed() };
       expect(keptBy(randomExit, reversed)).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("the random conflict resolver picks each of three processes about equally often", () => {
+  test("the random clash resolver picks each of three processes about equally often", () => {
     const wins = [0, 0, 0];
     for (const { clash } of clashes(3_000)) {
       const winner = clash.contenders.findIndex(({ pid }) => pid === keptBy(randomExit, clash));
@@ -77,18 +77,18 @@ describe("keepBy", () => {
     ["NaN", Number.NaN],
     ["a string", "9"],
     ["undefined", undefined],
-  ])("the keepBy conflict resolver throws if a score is not a number: %s", (_title, score) => {
+  ])("the keepBy clash resolver throws if a score is not a number: %s", (_title, score) => {
     const resolver = keepBy(() => score as number);
     expect(() => resolver(three)).toThrow(/score is .*\. It must be a number for the contender n1@/);
   });
 
-  test("the keepBy conflict resolver propagates an error thrown by the score function", () => {
+  test("the keepBy clash resolver propagates an error thrown by the score function", () => {
     const resolver = keepBy(({ meta }) => (meta as { version: { major: number } }).version.major);
     expect(() => resolver(three)).toThrow(TypeError);
   });
 });
 
-test("every result of a built-in conflict resolver passes validation", () => {
+test("every result of a built-in clash resolver passes validation", () => {
   const resolvers = [
     keepOldest,
     keepNewest,

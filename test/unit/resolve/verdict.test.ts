@@ -16,16 +16,16 @@ describe("valid resolver results", () => {
     ["keep one process with the metadata null", { keep: older, meta: null, losers: "exit" }],
     ["give the name to no process and notify all of them", { keep: "none", notify: true }],
     ["give the name to no process and notify none of them", { keep: "none", notify: false }],
-  ])("a name conflict resolver's valid decision is accepted: %s", (_title, verdict) => {
+  ])("a clash resolver's valid decision is accepted: %s", (_title, verdict) => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });
 
-  test("validating a conflict resolver's result drops undefined metadata and unknown fields", () => {
+  test("validating a clash resolver's result drops undefined metadata and unknown fields", () => {
     const given = { keep: older, meta: undefined, losers: "exit", comment: "because" };
     expect(checkVerdict(given, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("mutating a conflict resolver's result after validation has no effect", () => {
+  test("mutating a clash resolver's result after validation has no effect", () => {
     const given = { keep: older, losers: "exit" };
     const checked = checkVerdict(given, clash);
     given.losers = "nonsense";
@@ -40,7 +40,7 @@ describe("invalid resolver results", () => {
     ["a bare pid", older],
     ["a promise that was not awaited", Promise.resolve({ keep: older, losers: "exit" })],
     ["an empty object", {}],
-    ["a verdict for a process outside the conflict", { keep: stranger, losers: "exit" }],
+    ["a verdict for a process outside the clash", { keep: stranger, losers: "exit" }],
     ["a verdict without a winner", { keep: undefined, losers: "exit" }],
     ["a verdict without the losers field", { keep: older }],
     ["a verdict with an invalid losers field", { keep: older, losers: "kill" }],
@@ -51,11 +51,11 @@ describe("invalid resolver results", () => {
     ["a verdict with a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
     ["an array", [older, "exit"]],
     ["a function", () => ({ keep: older, losers: "exit" })],
-  ])("a name conflict resolver's invalid decision is rejected: %s", (_title, value) => {
+  ])("a clash resolver's invalid decision is rejected: %s", (_title, value) => {
     expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("a conflict resolver's result is rejected if reading its properties throws", () => {
+  test("a clash resolver's result is rejected if reading its properties throws", () => {
     const trap = (): never => {
       throw new Error("trap");
     };
@@ -72,7 +72,7 @@ describe("invalid resolver results", () => {
     for (const value of hostile) expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("a getter in a conflict resolver's result cannot change the winner after validation", () => {
+  test("a getter in a clash resolver's result cannot change the winner after validation", () => {
     const shown = [older, stranger, stranger];
     const value = {
       losers: "exit",
@@ -83,7 +83,7 @@ describe("invalid resolver results", () => {
     expect(checkVerdict(value, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("validating a conflict resolver's result never throws, whatever the result is", () => {
+  test("validating a clash resolver's result never throws, whatever the result is", () => {
     const nearly = fc.record(
       {
         keep: fc.oneof(fc.constantFrom(older, newer, stranger, "none"), fc.anything()),

@@ -14,8 +14,8 @@ async function failureOf(run: Promise<unknown>): Promise<SimulationFailedError> 
   return error;
 }
 
-describe("the example that tests a conflict resolver", () => {
-  test("the simulator catches an example conflict resolver that loses shopping cart items", async () => {
+describe("the example that tests a clash resolver", () => {
+  test("the simulator catches an example clash resolver that loses shopping cart items", async () => {
     const failure = await failureOf(shopThroughPartitions(keepTheNewest, 20));
     expect(failure.message).toMatch(/got lost: n\d has/);
     expect(failure.message).toContain(`{ seed: "${failure.seed}" }`);
@@ -26,7 +26,7 @@ describe("the example that tests a conflict resolver", () => {
     expect(failure.log.some(({ what }) => /^the verdict on .*"losers"/.test(what))).toBe(true);
   });
 
-  test("the example conflict resolver that merges shopping carts passes the simulation", {
+  test("the example clash resolver that merges shopping carts passes the simulation", {
     tags: "slow",
   }, async () => {
     await expect(shopThroughPartitions(mergeCarts, 10)).resolves.toMatchObject({ seeds: 10 });
@@ -277,7 +277,7 @@ describe("simulate", () => {
     ["no workload", "workload", { workload: undefined }],
     ["an unknown option", "node", { node: 5 }],
     ["a node setup that is not a function", "setup", { setup: 5 }],
-    ["an unknown conflict resolver", "resolve", { options: { resolve: "mine" } }],
+    ["an unknown clash resolver", "resolve", { options: { resolve: "mine" } }],
     ["an unknown limit", "limits.mail", { options: { limits: { mail: 5 } } }],
   ])("a simulation refuses to start with an invalid option: %s", async (_label, path, options) => {
     let began = 0;

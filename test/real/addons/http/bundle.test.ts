@@ -47,7 +47,7 @@ test.each([
   { format: "es", file: "bundled.mjs" },
   { format: "cjs", file: "bundled.cjs" },
 ] as const)(
-  "the HTTP service and its dashboard work when bundled into a single file ($format)",
+  "the HTTP service and its live page work when bundled into a single file ($format)",
   async ({ file, format }) => {
     await build({
       configFile: false,

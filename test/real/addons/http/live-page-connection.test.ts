@@ -47,8 +47,8 @@ async function open(url: string, options = {}): Promise<Page> {
   return opened.page;
 }
 
-describe("the live dashboard's connection", () => {
-  test("the live dashboard reports a lost connection, and resumes after reconnecting", async () => {
+describe("the live page's connection", () => {
+  test("the live page reports a lost connection, and resumes after reconnecting", async () => {
     const service = await startService(node, { port: 0 });
     await using proxy = await TcpProxy.start(service.port);
     await node.names.register("first", node.spawn());
@@ -69,7 +69,7 @@ describe("the live dashboard's connection", () => {
     await service.close();
   });
 
-  test("the live dashboard asks for an access token if the service requires one", async () => {
+  test("the live page asks for an access token if the service requires one", async () => {
     const tokens = [
       { scope: "read", token: READ },
       { scope: "admin", token: ADMIN },
@@ -103,7 +103,7 @@ describe("the live dashboard's connection", () => {
     await service.close();
   });
 
-  test("the live dashboard searches all 100,000 registered names, although it lists only some", async () => {
+  test("the live page searches all 100,000 registered names, although it lists only some", async () => {
     const holder = node.spawn();
     for (let from = 0; from < MANY; from += 1_000)
       await Promise.all(
@@ -124,7 +124,7 @@ describe("the live dashboard's connection", () => {
     await service.close();
   });
 
-  test("the live dashboard serves only its own files, with a strict Content-Security-Policy", async () => {
+  test("the live page serves only its own files, with a strict Content-Security-Policy", async () => {
     const service = await startService(node, { port: 0 });
     const answer = await fetch(`${service.url}/`);
     expect(answer.headers.get("content-security-policy")).toMatch(

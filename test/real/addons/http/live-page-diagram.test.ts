@@ -32,7 +32,7 @@ afterAll(async () => {
   await fixture?.[Symbol.asyncDispose]();
 });
 
-test("the dashboard's cluster diagram does not show a stopped node as partitioned", async () => {
+test("the live page's cluster diagram does not show a stopped node as partitioned", async () => {
   const [first] = await Promise.all(NAMES.map((name) => fixture.serve({}, { name })));
   const last = await fixture.serve({}, { name: "leaving" });
   const visits: Visit[] = [];
@@ -57,7 +57,7 @@ test("the dashboard's cluster diagram does not show a stopped node as partitione
   }
 });
 
-test("the dashboard's node list shows the object count of a node without registered names", async () => {
+test("the live page's node list shows the object count of a node without registered names", async () => {
   const { node, service } = await fixture.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);

@@ -48,7 +48,7 @@ async function fits(page: Page): Promise<boolean> {
   return page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth");
 }
 
-test("the live dashboard shows a cluster that uses only the registry, with its traffic", async () => {
+test("the live page shows a cluster that uses only the registry, with its traffic", async () => {
   const port = await freePort();
   const leases = memoryLeases({ ttlMs: LONG_TTL_MS });
   const start = (name: string) =>
@@ -79,7 +79,7 @@ test("the live dashboard shows a cluster that uses only the registry, with its t
   await page.context().close();
 });
 
-describe("the live dashboard during a partition", () => {
+describe("the live page during a partition", () => {
   let fixture: LivePageFixture;
   let visits: Readonly<Record<"desktop" | "phone" | "dark", Visit>>;
 
@@ -105,7 +105,7 @@ describe("the live dashboard during a partition", () => {
     for (const { page } of Object.values(visits)) expect(await fits(page)).toBe(true);
   };
 
-  test("the live dashboard shows the reachable nodes and the owner of each registered name", async () => {
+  test("the live page shows the reachable nodes and the owner of each registered name", async () => {
     await everywhere("#headline", "All 5 nodes are reachable");
     await everywhere("#status-text", /^Live/);
     await everywhere("#ready-text", "Ready");
@@ -123,7 +123,7 @@ describe("the live dashboard during a partition", () => {
     await expectToFit();
   });
 
-  test("the live dashboard escapes markup and invisible characters in names", async () => {
+  test("the live page escapes markup and invisible characters in names", async () => {
     const { page } = visits.desktop;
     await says(page, "#name-rows", HTML_NAME);
     await says(page, "#name-rows", "pay\\u{202e}gnillib\\u{202c}/\\u{200b}due");
@@ -137,7 +137,7 @@ describe("the live dashboard during a partition", () => {
     await row.locator("summary").click();
   });
 
-  test("the live dashboard shows a partition while it lasts", async () => {
+  test("the live page shows a partition while it lasts", async () => {
     fixture.split();
     await everywhere("#headline", /^\d of 5 nodes (is|are) reachable/);
     await everywhere("#headline", "3 of 5 nodes are reachable");
@@ -161,7 +161,7 @@ describe("the live dashboard during a partition", () => {
     await expectToFit();
   });
 
-  test("the live dashboard shows earlier events to a browser that opens it late", async () => {
+  test("the live page shows earlier events to a browser that opens it late", async () => {
     const late = await visit(browser, `${fixture.service.url}/`, DESKTOP);
     await says(late.page, "#headline", "3 of 5 nodes are reachable");
     await says(late.page, "#details", /delhi and perth stopped answering .* and 9 memberships removed/);
@@ -170,7 +170,7 @@ describe("the live dashboard during a partition", () => {
     await late.page.context().close();
   });
 
-  test("the live dashboard shows a healed partition, and how each name conflict was resolved", async () => {
+  test("the live page shows a healed partition, and how each name clash was resolved", async () => {
     fixture.heal();
     await everywhere("#headline", "All 5 nodes are reachable again");
     await everywhere("#clash-rows", /billing.*delhi keeps it, cairo loses it/);
@@ -181,7 +181,7 @@ describe("the live dashboard during a partition", () => {
     await expectToFit();
   });
 
-  test("the live dashboard's timeline can be paused and filtered", async () => {
+  test("the live page's timeline can be paused and filtered", async () => {
     const { page } = visits.desktop;
     await page.getByRole("button", { name: "Hold" }).click();
     await fixture.node("lima").names.register("late", fixture.node("lima").spawn());
@@ -197,7 +197,7 @@ describe("the live dashboard during a partition", () => {
     );
   });
 
-  test("the live dashboard shows where objects and singletons run, and which fail to start", async () => {
+  test("the live page shows where objects and singletons run, and which fail to start", async () => {
     const { page } = visits.desktop;
     expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
     expect(await page.locator("#empty").isVisible()).toBe(false);
@@ -224,12 +224,12 @@ describe("the live dashboard during a partition", () => {
     await expectToFit();
   });
 
-  test("the live dashboard logs no browser errors, and contacts no other host", () => {
+  test("the live page logs no browser errors, and contacts no other host", () => {
     for (const { problems } of Object.values(visits)) expect(problems).toEqual([]);
   });
 });
 
-describe("the live dashboard's table rows", () => {
+describe("the live page's table rows", () => {
   const READ = "read-token-of-the-test";
   const ADMIN = "admin-token-of-the-test";
   const Cart = defineObject("cart", {
@@ -286,7 +286,7 @@ describe("the live dashboard's table rows", () => {
 
   const row = (list: string, text: string) => page.locator(`${list} summary`, { hasText: text }).first();
 
-  test("the live dashboard shows which method of an object type is slow, across all hosts", async () => {
+  test("the live page shows which method of an object type is slow, across all hosts", async () => {
     expect([web, worker].map((node) => node.stats().objects.active > 0)).toEqual([true, true]);
     await row("#object-rows", "cart").click();
     await says(page, ".methods tbody", /^checkout 1 0 [\d.]+ m?s ≤ /);
@@ -296,7 +296,7 @@ describe("the live dashboard's table rows", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard shows object keys and states only to an admin, as plain text", async () => {
+  test("the live page shows object keys and states only to an admin, as plain text", async () => {
     await row("#object-rows", "Keys and states").click();
     await says(page, ".states", "need an admin token");
     await giveToken(page, ADMIN);
@@ -317,7 +317,7 @@ describe("the live dashboard's table rows", () => {
     await page.locator(".keys").waitFor({ state: "detached" });
   });
 
-  test("the live dashboard shows a service's instances and methods, with their names as plain text", async () => {
+  test("the live page shows a service's instances and methods, with their names as plain text", async () => {
     expect(await page.locator("#service-card").isVisible()).toBe(false);
     const Pricing = defineService(`${HTML_NAME}/pricing`, {
       calls: { order: () => Promise.reject(Object.assign(new Error("sold out"), { code: "SOLD_OUT" })) },
@@ -338,7 +338,7 @@ describe("the live dashboard's table rows", () => {
     await page.locator("#service-card").waitFor({ state: "hidden" });
   });
 
-  test("an expanded row of the live dashboard keeps keyboard focus when rows are reordered", async () => {
+  test("an expanded row of the live page keeps keyboard focus when rows are reordered", async () => {
     for (const group of ["large", "large", HTML_NAME])
       worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
     await says(page, "#group-rows", /^large 2 .*<img/);
@@ -350,7 +350,7 @@ describe("the live dashboard's table rows", () => {
     await page.locator(".members").waitFor({ state: "detached" });
   });
 
-  test("the live dashboard shows the load of nodes that run no HTTP service", async () => {
+  test("the live page shows the load of nodes that run no HTTP service", async () => {
     const busy = worker.spawn(() => new Promise(() => {}));
     for (let sent = 0; sent < 8; sent += 1) worker.send(busy, sent);
     await row("#node-list", "worker").click();
@@ -364,7 +364,7 @@ describe("the live dashboard's table rows", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard shows another node's strict names, and the nodes that did not list theirs", async () => {
+  test("the live page shows another node's strict names, and the nodes that did not list theirs", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);
@@ -372,7 +372,7 @@ describe("the live dashboard's table rows", () => {
     await says(page, "#strict-coverage", "No current list from old (earlier version of Rollcall).");
   });
 
-  test("the live dashboard has a toggle that shows internal groups and command-line nodes", async () => {
+  test("the live page has a toggle that shows internal groups and command-line nodes", async () => {
     const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
     expect((await rollcallInProcess(["nodes"], variables)).stdout).toContain("worker");
     await eventually(() => web.nodes().length === 3);

@@ -93,7 +93,7 @@ describe("the combined stream", () => {
     return { client, stream };
   }
 
-  test("the dashboard stream sends table snapshots, then recent events, then changes", () => {
+  test("the live page's stream sends table snapshots, then recent events, then changes", () => {
     for (const number of [1, 2, 3, 4]) change(events, `old${number}`);
     const { client, stream } = open();
     expect(client.words).toEqual(["hello", "names state", "events old2", "events old3", "events old4"]);
@@ -103,14 +103,14 @@ describe("the combined stream", () => {
     expect(client.words.at(-1)).toBe("names registered");
   });
 
-  test("the dashboard stream resumes every table from the client's last event id", () => {
+  test("the live page's stream resumes every table from the client's last event id", () => {
     const { client } = open();
     change(names, "one");
     change(events, "two");
     expect(open(client.lastId).client.words).toEqual(["hello", "names one", "events two"]);
   });
 
-  test("the dashboard stream sends no duplicates to a client that reconnects during the snapshots", () => {
+  test("the live page's stream sends no duplicates to a client that reconnects during the snapshots", () => {
     const client = new Client();
     const { stream } = open(undefined, client);
     change(names, "one");
@@ -121,7 +121,7 @@ describe("the combined stream", () => {
     expect(open(client.lastId).client.words).toEqual(["hello", "events two"]);
   });
 
-  test("the dashboard stream resends a table that was replaced or whose changes have expired", () => {
+  test("the live page's stream resends a table that was replaced or whose changes have expired", () => {
     const { client, stream } = open();
     rows = ["c"];
     names.restart();
@@ -132,14 +132,14 @@ describe("the combined stream", () => {
     expect(client.words.slice(3)).toEqual(["names resync"]);
   });
 
-  test("the dashboard stream resends everything to a client with an invalid or outdated event id", () => {
+  test("the live page's stream resends everything to a client with an invalid or outdated event id", () => {
     const { client } = open();
     names.restart();
     for (const id of [client.lastId, "0.0.0.aaaaaaaaaaaa", "x", "1", "999.999.aaaaaaaaaaaa"])
       expect(open(id).client.words).toEqual(["hello", "names resync"]);
   });
 
-  test("the dashboard stream finishes sending one table before it starts another", () => {
+  test("the live page's stream finishes sending one table before it starts another", () => {
     const nodes = feedOf(() => []);
     const client = new Client();
     const { stream } = open(undefined, client, nodes);
@@ -153,7 +153,7 @@ describe("the combined stream", () => {
     expect(client.words.slice(3)).toEqual(["names resync", "names resync", "names resync", "nodes up"]);
   });
 
-  test("the dashboard's event stream sends no resume id until the initial snapshots are complete", () => {
+  test("the live page's event stream sends no resume id until the initial snapshots are complete", () => {
     rows = Array.from({ length: 1_200 }, (_, index) => `n${index}`);
     const client = new Client();
     client.room = 3;

@@ -57,7 +57,7 @@ describe("recently lost nodes", () => {
     expect(JSON.parse(received[0]?.text ?? "")).toMatchObject({ names: 1_000 });
   });
 
-  test("the dashboard counts lost names separately for each outage of a node", () => {
+  test("the live page counts lost names separately for each outage of a node", () => {
     purged();
     down();
     comesUp("perth@1", "perth", LATER);

@@ -23,7 +23,7 @@ describe("the example's self-check", () => {
       [{ ...AVAILABLE, holdings: [{ ...east, toMs: 10_000 }] }, STRICT],
     ],
     [
-      "AP mode never resolved its conflict",
+      "AP mode never resolved its clash",
       "names: the resolver ran 0 times, not once",
       [{ ...AVAILABLE, decisions: [] }, STRICT],
     ],

@@ -57,7 +57,7 @@ test("a singleton stays on its node after a long outage of the whole bus", async
   expect([...ended].sort()).toEqual(["b", "c"]);
 });
 
-test("a custom resolver decides a name conflict between singletons", async () => {
+test("a custom resolver decides a name clash between singletons", async () => {
   const { disconnect, ended, repeat } = await setUp({
     resolve: keepBy(({ pid }) => Number(pid.includes("a@"))),
   });

@@ -60,7 +60,7 @@ describe("name registry", () => {
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("a joining node grants a name only if the name's previous coordinator agrees", () => {
+  test("a joining node grants a name only if the name's previous arbiter agrees", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);

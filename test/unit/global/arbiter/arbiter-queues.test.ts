@@ -45,17 +45,14 @@ test.each([
   ["another registration", a, { id: 2 }],
   ["another request", a, { claim: 2 }],
   ["another name", a, { name: "y" }],
-])(
-  "a coordinator that asks whether a name is still held ignores a reply about %s",
-  (_label, from, fields) => {
-    const { claim, confirm, recorded } = setUp();
-    recorded.apply(a, 1, put("x"));
-    claim(b);
-    expect([confirm(from, fields), confirm(a), confirm(a)]).toEqual([[], ["refused b"], []]);
-  },
-);
+])("an arbiter that asks whether a name is still held ignores a reply about %s", (_label, from, fields) => {
+  const { claim, confirm, recorded } = setUp();
+  recorded.apply(a, 1, put("x"));
+  claim(b);
+  expect([confirm(from, fields), confirm(a), confirm(a)]).toEqual([[], ["refused b"], []]);
+});
 
-test("a name's coordinator checks the holder with one message for all queued requests, and resends it with backoff", () => {
+test("a name's arbiter checks the holder with one message for all queued requests, and resends it with backoff", () => {
   const { claim, recorded, tick } = setUp();
   recorded.apply(a, 1, put("x"));
   expect([claim(b), claim(c)]).toEqual([["confirm a", "queued b"], ["queued c"]]);
@@ -63,7 +60,7 @@ test("a name's coordinator checks the holder with one message for all queued req
   expect(times.map(tick)).toEqual([[], ["confirm a"], [], ["confirm a"]]);
 });
 
-test("a name's coordinator checks the holder again if the holder's node registers the name anew", () => {
+test("a name's arbiter checks the holder again if the holder's node registers the name anew", () => {
   const { arbiter, claim, context, recorded } = setUp();
   recorded.apply(a, 1, put("x"));
   claim(b);
@@ -72,7 +69,7 @@ test("a name's coordinator checks the holder again if the holder's node register
   expect(context.sent).toMatchObject([[a, { kind: "confirm", id: 2 }]]);
 });
 
-test("a name's coordinator refuses a request at once if its own node holds the name", () => {
+test("a name's arbiter refuses a request at once if its own node holds the name", () => {
   const { arbiter, claim, recorded } = setUp();
   recorded.apply(self, 1, put("x"));
   expect([claim(b), arbiter.size]).toEqual([["refused b"], 0]);
@@ -95,7 +92,7 @@ test.each([
   ["the name's holder", {}],
   ["replication", AHEAD],
 ])(
-  "a name's coordinator stops sending 'still queued' replies once it has waited too long for %s",
+  "a name's arbiter stops sending 'still queued' replies once it has waited too long for %s",
   (_label, fields) => {
     const { claim, recorded } = setUp();
     if (fields !== AHEAD) recorded.apply(a, 1, put("x"));
@@ -105,7 +102,7 @@ test.each([
   },
 );
 
-test("a name request waits until the coordinator has replicated the registration that the requester has seen", () => {
+test("a name request waits until the arbiter has replicated the registration that the requester has seen", () => {
   const { advance, claim } = setUp();
   expect([claim(b, AHEAD), advance(c, 5), advance(a, 4)]).toEqual([["queued b"], [], []]);
   expect(advance(a, 5)).toEqual(["granted b"]);
@@ -126,7 +123,7 @@ test("a request for a free name does not overtake an earlier queued request", ()
 test.each([
   ["grants a name whose last known holder is on a down node", false, "granted b"],
   ["delays granting the name if a peer has just seen it held on a supposedly down node", true, "queued b"],
-])("a name's coordinator %s", (_label, isBack, reply) => {
+])("a name's arbiter %s", (_label, isBack, reply) => {
   const { claim, claimer, context } = setUp();
   context.gone.add(a);
   claimer.hasUnknownHolder.mockReturnValue(isBack);
@@ -150,7 +147,7 @@ test("a reserved name is freed only by a cancellation of the request that reserv
   expect(sent()).toEqual(["granted c"]);
 });
 
-test("a name's coordinator drops the queued requests of a node that goes down", () => {
+test("a name's arbiter drops the queued requests of a node that goes down", () => {
   const { arbiter, claim, sent } = setUp();
   for (const node of [a, b, c]) claim(node);
   arbiter.peerDown(b, 0);
@@ -159,7 +156,7 @@ test("a name's coordinator drops the queued requests of a node that goes down", 
   expect(sent()).toEqual(["granted c"]);
 });
 
-test("a name's coordinator checks the holder again after the holder's node has reconnected", () => {
+test("a name's arbiter checks the holder again after the holder's node has reconnected", () => {
   for (const isAwaitingLog of [false, true]) {
     const { arbiter, claim, confirm, recorded, sent } = setUp();
     recorded.apply(a, 1, put("x"));
@@ -172,7 +169,7 @@ test("a name's coordinator checks the holder again after the holder's node has r
   }
 });
 
-test("a coordinator periodically asks the node that reserved a name whether it still wants the name", () => {
+test("an arbiter periodically asks the node that reserved a name whether it still wants the name", () => {
   const { claim, confirm, tick } = setUp();
   claim(a, {}, 100);
   const checksAfter = (startMs: number) =>
@@ -193,7 +190,7 @@ test("a reserved name goes to the next requester as soon as the first is known t
 test.each([
   ["a name reservation", {}],
   ["a queued name request", AHEAD],
-])("a coordinator drops %s made by its own node once that node stops asking", (_label, fields) => {
+])("an arbiter drops %s made by its own node once that node stops asking", (_label, fields) => {
   const { arbiter, claim, claimer, tick } = setUp();
   claim(self, fields);
   expect([tick(TIMEOUT_MS), arbiter.size]).toEqual([[], 1]);
@@ -202,7 +199,7 @@ test.each([
   expect(retainedBy(arbiter, ["FakeNameContext", "Arbiter.#claimer"])).toEqual([]);
 });
 
-test("a coordinator keeps a distant node's queued name request for four round trips", () => {
+test("an arbiter keeps a distant node's queued name request for four round trips", () => {
   const { arbiter, claim, context, tick } = setUp();
   Object.assign(context.node, { roundTripMs: () => TIMEOUT_MS });
   claim(b, AHEAD);
@@ -212,7 +209,7 @@ test("a coordinator keeps a distant node's queued name request for four round tr
   expect(arbiter.size).toBe(0);
 });
 
-test("a coordinator that grants a name takeover tells the requester about the name's current and earlier holders", () => {
+test("an arbiter that grants a name takeover tells the requester about the name's current and earlier holders", () => {
   const { arbiter, context, recorded } = setUp();
   const replaced = { owner: self, id: 3, how: "clashExit" } as const;
   recorded.apply(c, 1, put("x"));

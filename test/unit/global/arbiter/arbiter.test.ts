@@ -33,14 +33,14 @@ describe("name registry", () => {
     return context.sentTo(node).map(({ kind }) => kind);
   }
 
-  test("a name's coordinator grants a free name to the first requester and queues the second", () => {
+  test("a name's arbiter grants a free name to the first requester and queues the second", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     expect(answersTo(a)).toEqual(["granted"]);
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("a coordinator that grants a name tells the requester which earlier registrations ended", () => {
+  test("an arbiter that grants a name tells the requester which earlier registrations ended", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -52,7 +52,7 @@ describe("name registry", () => {
 
   // 1. b saw a as the holder, but a went down before this node met it.
   // 2. b cancels its claim, and the cancellation is lost.
-  test("a name's coordinator drops a queued request once the requesting node stops retrying", () => {
+  test("a name's arbiter drops a queued request once the requesting node stops retrying", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + context.limits.arbiterTimeoutMs - 1);
@@ -61,13 +61,13 @@ describe("name registry", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("a name's coordinator repeats its approval when it receives a duplicate request", () => {
+  test("a name's arbiter repeats its approval when it receives a duplicate request", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(a, 1), 300);
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
-  test("a name's coordinator refuses the queued requests once the name is registered", () => {
+  test("a name's arbiter refuses the queued requests once the name is registered", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
@@ -78,7 +78,7 @@ describe("name registry", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("a name's coordinator never revokes a reservation because of a timeout", () => {
+  test("a name's arbiter never revokes a reservation because of a timeout", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs < 60_000; nowMs += 100) arbiter.tick(nowMs);
@@ -86,7 +86,7 @@ describe("name registry", () => {
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
-  test("a name's coordinator grants the name to the next requester when the first cancels or goes down", () => {
+  test("a name's arbiter grants the name to the next requester when the first cancels or goes down", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.handleClaim(claim(self, 1), 0);
@@ -117,7 +117,7 @@ describe("name registry", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("a coordinator checks with the holder's node before it refuses a name as taken", () => {
+  test("an arbiter checks with the holder's node before it refuses a name as taken", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
@@ -142,14 +142,14 @@ describe("name registry", () => {
     expect(sent.at(-1)).toEqual([b, { kind: "refused", scope: "default", claim: 1, holder: makePid(a, 4) }]);
   });
 
-  test("a name's coordinator refuses a request after a timeout if the holder's node hangs", () => {
+  test("a name's arbiter refuses a request after a timeout if the holder's node hangs", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
   });
 
-  test("a name's coordinator allows a transfer only if the name still has the expected holder", () => {
+  test("a name's arbiter allows a transfer only if the name still has the expected holder", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
     recorded.apply(a, 9, put("y"));

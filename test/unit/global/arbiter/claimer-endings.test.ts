@@ -63,7 +63,7 @@ test("a name operation gives up on a suspected peer after exactly one timeout", 
   expect(timedOut).toEqual([true, false, false]);
 });
 
-test("a name request that one coordinator refuses releases its reservations on the others", () => {
+test("a name request that one arbiter refuses releases its reservations on the others", () => {
   const { begin, claimer, ended, reply } = setUp();
   const holder = makePid(c, 1);
   begin();
@@ -81,7 +81,7 @@ test("cancelling a name request twice releases each of its local and remote rese
   expect([claimer.isOpen(1), ended.mock.calls]).toEqual([false, []]);
 });
 
-test("a grant from a fully joined coordinator completes the name request", () => {
+test("a grant from a fully joined arbiter completes the name request", () => {
   const { active, begin, claimer, ended, reply } = setUp();
   active.add(a);
   begin();
@@ -89,7 +89,7 @@ test("a grant from a fully joined coordinator completes the name request", () =>
   expect(ended.mock.calls).toMatchObject([[{}, { kind: "granted", claim: 1 }]]);
 });
 
-test("a name request accepts replies only from the coordinator that it is asking", () => {
+test("a name request accepts replies only from the arbiter that it is asking", () => {
   const { begin, ended, reply } = setUp([a, b]);
   begin();
   expect([reply(b, "refused"), reply(b, "granted"), reply(c, "granted")]).toEqual([
@@ -100,7 +100,7 @@ test("a name request accepts replies only from the coordinator that it is asking
   expect(ended).not.toHaveBeenCalled();
 });
 
-test("a name request starts afresh when a coordinator that has granted it goes down", () => {
+test("a name request starts afresh when an arbiter that has granted it goes down", () => {
   const { active, begin, claimer, ended, reply, sent } = setUp();
   begin();
   reply(a, "granted", { current: [{ owner: c, id: 1, how: "takenOver" }] });
@@ -126,7 +126,7 @@ test.each([
   },
 );
 
-test("each coordinator of a name request gets a fresh backoff and a full timeout", () => {
+test("each arbiter of a name request gets a fresh backoff and a full timeout", () => {
   const { begin, reply, tick } = setUp();
   begin();
   tick(300);
@@ -145,7 +145,7 @@ test("a name request that a node sends to itself is never resent and never times
 test.each([
   ["an ordinary name request tells", false],
   ["a name takeover request does not tell", true],
-])("%s the coordinator which other nodes are known to hold the name", (_claim, takeover) => {
+])("%s the arbiter which other nodes are known to hold the name", (_claim, takeover) => {
   const { arbiter, begin, context, reply } = setUp([a, self]);
   context.recorded.apply(self, 1, put("x"));
   context.recorded.apply(c, 4, put("x"));

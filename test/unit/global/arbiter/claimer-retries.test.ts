@@ -63,7 +63,7 @@ test("a node registering a name counts duplicate approvals only once", () => {
   expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
 });
 
-test("a node skips an unresponsive name coordinator only temporarily", () => {
+test("a node skips an unresponsive arbiter only temporarily", () => {
   const { context, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
   context.suspects.add(b);

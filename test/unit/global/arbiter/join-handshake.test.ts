@@ -39,7 +39,7 @@ test.each([
   ["active", [a]],
   ["joining", [a, b, c]],
 ] as const)(
-  "when the hashes of %s nodes tie, every node still picks the same coordinators for a name",
+  "when the hashes of %s nodes tie, every node still picks the same arbiters for a name",
   (status, expected) => {
     const candidate = (id: NodeId): Candidate => ({ id, hash: 1, status });
     for (const own of [a, b, c]) {

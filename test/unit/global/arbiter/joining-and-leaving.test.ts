@@ -84,7 +84,7 @@ test("a leaving node cannot grant a name alone, even to a peer that has just rec
   cluster.kill(a);
 });
 
-test("a node does not finish leaving while a name request that it coordinates is pending", () => {
+test("a node does not finish leaving while a name request that it arbitrates is pending", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("granted");

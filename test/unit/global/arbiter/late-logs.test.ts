@@ -13,7 +13,7 @@ function heldUnknownToArbiter(cluster: NameCluster) {
   return { name, holder };
 }
 
-test("a name takeover replaces even a holder that the coordinator does not know yet", () => {
+test("a name takeover replaces even a holder that the arbiter does not know yet", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name, holder } = heldUnknownToArbiter(cluster);
@@ -43,7 +43,7 @@ test("a pending name registration succeeds once the previous holder unregisters"
   expect(request.outcome).toBe("registration");
 });
 
-test("a name's coordinator does not wait for updates from a node that it has declared down", () => {
+test("a name's arbiter does not wait for updates from a node that it has declared down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -69,7 +69,7 @@ test("a name never appears free during a takeover, even if updates arrive out of
 test.each([
   ["the first snapshot from the holder's node", true],
   ["a later snapshot from the holder's node", false],
-])("a coordinator drops a name's reservation once %s shows the name as registered", (_label, isFirst) => {
+])("an arbiter drops a name's reservation once %s shows the name as registered", (_label, isFirst) => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   if (!isFirst) a.hold("earlier");
@@ -85,7 +85,7 @@ test.each([
   ["with a winner", "keep"],
   ["without a winner", "none"],
 ] as const)(
-  "a holder that lost its name in a takeover does not regain it after a conflict %s",
+  "a holder that lost its name in a takeover does not regain it after a clash %s",
   (_label, kind) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -142,7 +142,7 @@ test("a metadata update fails if the name is concurrently updated and then relea
   expect(request.outcome).toBe("NO_SUCH_NAME");
 });
 
-test("the resolver of a name conflict is not called with a process that has already exited", () => {
+test("the resolver of a name clash is not called with a process that has already exited", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.isolate(a);

@@ -6,7 +6,7 @@ import { FakeNameContext } from "../fake-name-context.ts";
 
 const [self, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
-describe("name conflict coordinator", () => {
+describe("name clash coordinator", () => {
   let context: FakeNameContext;
   let recorded: RecordedTable;
   let coordinator: ClashCoordinator;
@@ -39,7 +39,7 @@ describe("name conflict coordinator", () => {
     }
   }
 
-  test("a node catches up on replication before it picks a name conflict's winner", () => {
+  test("a node catches up on replication before it picks a name clash's winner", () => {
     promise(2, 0);
     expect(runs()).toBe(0);
     recorded.apply(c, 2, put("x", { id: 1, atMs: 3, meta: 2 }));
@@ -47,7 +47,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("a name conflict is resolved once replication catches up, even if the name is unchanged", () => {
+  test("a name clash is resolved once replication catches up, even if the name is unchanged", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);
@@ -55,7 +55,7 @@ describe("name conflict coordinator", () => {
   });
 
   // c updates its metadata every 100 ms, and b reads each update 200 ms before this node does.
-  test("a busy peer cannot postpone the resolution of a name conflict forever", () => {
+  test("a busy peer cannot postpone the resolution of a name clash forever", () => {
     for (let sequence = 2; sequence < 40; sequence += 1) {
       promise(sequence + 2, 100 * sequence);
       recorded.apply(c, sequence, put("x", { id: 1, atMs: 3, meta: sequence }));
@@ -65,7 +65,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("a name conflict's coordinator restarts the two-phase commit when the winner's commit fails", () => {
+  test("a name clash's coordinator restarts the two-phase commit when the winner's commit fails", () => {
     const clash = `${self}:1`;
     promise(1, 0);
     coordinator.resolved(clash, { kind: "failed" }, 10);

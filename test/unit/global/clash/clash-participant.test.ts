@@ -42,7 +42,7 @@ function promised() {
   return { entry, participant, commitWinner, send, receive };
 }
 
-test("only one node at a time can lock a registration to resolve a name conflict", () => {
+test("only one node at a time can lock a registration to resolve a name clash", () => {
   const { send, receive } = promised();
   expect(receive(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
@@ -50,7 +50,7 @@ test("only one node at a time can lock a registration to resolve a name conflict
   expect(receive(c, "promise", "other", { id: 2 })).toBe("gone");
 });
 
-test("a node ignores an unlock message that belongs to a different name conflict", () => {
+test("a node ignores an unlock message that belongs to a different name clash", () => {
   const { receive } = promised();
   receive(b, "unpromise", "earlier");
   expect(receive(c, "promise", "other")).toBe("busy");
@@ -58,7 +58,7 @@ test("a node ignores an unlock message that belongs to a different name conflict
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a lock taken for a name conflict is freed if its owner dies or the registration ends", () => {
+test("a lock taken for a name clash is freed if its owner dies or the registration ends", () => {
   const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -71,7 +71,7 @@ test("a lock taken for a name conflict is freed if its owner dies or the registr
   expect(participant.strayPromises).toBe(0);
 });
 
-test("only the node that has locked a registration can commit the result of its name conflict", () => {
+test("only the node that has locked a registration can commit the result of its name clash", () => {
   const { commitWinner, receive } = promised();
   expect([
     receive(c, "pin", "first"),
@@ -91,7 +91,7 @@ test("only the node that has locked a registration can commit the result of its 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a node acknowledges a resent name conflict result only if it has already applied all of it", () => {
+test("a node acknowledges a resent name clash result only if it has already applied all of it", () => {
   const { entry, commitWinner, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

@@ -55,7 +55,7 @@ function setUp(younger = put("x", { atMs: 2 })) {
 test.each([
   ["by a node that it has not asked yet", b, {}],
   ["for another registration", a, { id: 2 }],
-])("a name conflict's coordinator ignores a lock that is granted %s", (_label, from, fields) => {
+])("a name clash's coordinator ignores a lock that is granted %s", (_label, from, fields) => {
   const { receive } = setUp();
   expect([receive(from, "promised", fields), receive(a, "promised")]).toEqual([[], ["promise b"]]);
 });
@@ -64,13 +64,13 @@ test.each([
   ["releases a lock that is granted late", "promised", ["unpromise b"]],
   ["ignores a late 'already locked' reply", "busy", []],
   ["ignores a late 'registration is gone' reply", "gone", []],
-])("a coordinator %s for an earlier name conflict", (_claim, kind, expected) => {
+])("a coordinator %s for an earlier name clash", (_claim, kind, expected) => {
   const { receive } = setUp();
   expect(receive(b, "promised", { clash: "earlier", status: { kind } })).toEqual(expected);
 });
 
 test.each(["busy", "gone"])(
-  "resolving a name conflict is retried with backoff while a registration to be locked is %s",
+  "resolving a name clash is retried with backoff while a registration to be locked is %s",
   (kind) => {
     const { receive, tick } = setUp();
     receive(a, "promised");
@@ -82,7 +82,7 @@ test.each(["busy", "gone"])(
   },
 );
 
-test("a name conflict's coordinator sends an unanswered lock request three times with backoff, then starts over", () => {
+test("a name clash's coordinator sends an unanswered lock request three times with backoff, then starts over", () => {
   const { tick } = setUp();
   const steps = Array.from({ length: 66 }, (_, index) => 100 * (index + 1))
     .map((nowMs) => `${nowMs} ${tick(nowMs).at(-1)}`)
@@ -93,7 +93,7 @@ test("a name conflict's coordinator sends an unanswered lock request three times
   ]);
 });
 
-test("the retry delay of a name conflict follows the round trip to the most distant competing node", () => {
+test("the retry delay of a name clash follows the round trip to the most distant competing node", () => {
   const { apply, context, receive, tick } = setUp();
   Object.assign(context.node, { roundTripMs: (node: NodeId) => (node === b ? 500 : 0) });
   expect(apply(c, 1, put("x", { atMs: 3 }))).toEqual([...RELEASED, "promise a"]);
@@ -104,12 +104,12 @@ test("the retry delay of a name conflict follows the round trip to the most dist
 test.each([
   ["the other competing process exits", b, drop("x")],
   ["an older registration appears", c, put("x", { atMs: 0 })],
-])("a name conflict's coordinator releases its locks and stops when %s", (_label, node, operation) => {
+])("a name clash's coordinator releases its locks and stops when %s", (_label, node, operation) => {
   const { apply, coordinator } = setUp();
   expect([apply(node, 2, operation), coordinator.size]).toEqual([RELEASED, 0]);
 });
 
-test("resolving a name conflict starts over if a registration is replaced just before the resolver runs", () => {
+test("resolving a name clash starts over if a registration is replaced just before the resolver runs", () => {
   const { context, receive, recorded } = setUp();
   receive(a, "promised");
   recorded.apply(b, 2, put("x", { atMs: 3 }));
@@ -119,7 +119,7 @@ test("resolving a name conflict starts over if a registration is replaced just b
 test.each([
   ["a competing node's updates", { position: 2 }, b],
   ["third-party updates that a competing node has seen", { known: [{ owner: c, sequence: 2 }] }, c],
-])("resolving a name conflict waits for %s, unless their source goes down", (_label, fields, awaited) => {
+])("resolving a name clash waits for %s, unless their source goes down", (_label, fields, awaited) => {
   const { context, receive, tick } = setUp();
   receive(a, "promised");
   receive(b, "promised", fields);
@@ -130,7 +130,7 @@ test.each([
   expect(context.counts.resolverRuns).toBe(1);
 });
 
-test("a conflict resolver's timeout counts from its call, and its late result is ignored", () => {
+test("a clash resolver's timeout counts from its call, and its late result is ignored", () => {
   const { context, coordinator, lockAll, sent, tick } = setUp();
   lockAll(200);
   const timeoutMs = 200 + context.limits.resolverMs;
@@ -139,7 +139,7 @@ test("a conflict resolver's timeout counts from its call, and its late result is
   expect([sent(), context.counts]).toMatchObject([[], { resolverTimeouts: 1, resolverFailures: 1 }]);
 });
 
-test("the commit message of a name conflict describes the competing registrations in their latest state", () => {
+test("the commit message of a name clash describes the competing registrations in their latest state", () => {
   const replaced = { owner: c, id: 9, how: "takenOver" } as const;
   const { apply, context, coordinator, lockAll } = setUp();
   apply(b, 2, put("x", { id: 1, atMs: 2, meta: "new", supersedes: [replaced] }));
@@ -154,7 +154,7 @@ test("the commit message of a name conflict describes the competing registration
   expect(context.sent).toMatchObject([[a, { kind: "pin", ...verdict, contenders, inherited: [replaced] }]]);
 });
 
-test("a name conflict's commit is resent until it is acknowledged, and counted once", () => {
+test("a name clash's commit is resent until it is acknowledged, and counted once", () => {
   const { chooseB, context, coordinator, receive, tick } = setUp();
   receive(b, "pinned", { done: true });
   expect(chooseB(500)).toEqual(["pin b"]);
@@ -166,13 +166,13 @@ test("a name conflict's commit is resent until it is acknowledged, and counted o
 test.each([
   ["counts as committed once it appears in the winner's log", B_WINS, 1, []],
   ["is discarded if the winner's log shows a newer registration instead", { ...B_WINS, id: 0 }, 0, RELEASED],
-])("a name conflict's result %s", (_label, entry, pins, sent) => {
+])("a name clash's result %s", (_label, entry, pins, sent) => {
   const { apply, chooseB, context, coordinator } = setUp();
   chooseB();
   expect([apply(b, 2, entry), context.counts.pins, coordinator.size]).toEqual([sent, pins, 0]);
 });
 
-test("a conflict resolver's decision to free a name is discarded if the coordinator's registration has changed meanwhile", () => {
+test("a clash resolver's decision to free a name is discarded if the coordinator's registration has changed meanwhile", () => {
   for (const isReplaced of [false, true]) {
     const { apply, context, coordinator, lockAll, owner, sent } = setUp();
     lockAll();
@@ -184,13 +184,13 @@ test("a conflict resolver's decision to free a name is discarded if the coordina
   }
 });
 
-test("a coordinator releases a lock left over from an earlier name conflict when the locked node asks", () => {
+test("a coordinator releases a lock left over from an earlier name clash when the locked node asks", () => {
   const { receive } = setUp();
   const replies = [FIRST, "earlier"].map((clash) => receive(b, "promiseCheck", { clash }));
   expect(replies).toEqual([[], ["unpromise b"]]);
 });
 
-test("a coordinator forgets a committed name conflict when the loser's node goes down", () => {
+test("a coordinator forgets a committed name clash when the loser's node goes down", () => {
   const { apply, context, coordinator, lockAll, receive, sent } = setUp();
   const retained = () => retainedBy(coordinator, ["FakeNameContext", "ClashCoordinator.#owner"]);
   lockAll();
@@ -207,7 +207,7 @@ test("a coordinator forgets a committed name conflict when the loser's node goes
   expect(retained()).toEqual([]);
 });
 
-test("a node that grants a lock for a name conflict tells the coordinator which updates to replicate first", () => {
+test("a node that grants a lock for a name clash tells the coordinator which updates to replicate first", () => {
   const { context, owner, recorded } = setUp();
   const participant = new ClashParticipant(context, owner as never);
   recorded.apply(a, 6, put("y"));

@@ -26,8 +26,8 @@ function clashEvents(node: NameNode) {
   return node.events.filter(({ kind }) => kind === "clash");
 }
 
-describe("name conflict verdicts", () => {
-  test("a name conflict's resolver runs once, on the node of the oldest registration", () => {
+describe("name clash verdicts", () => {
+  test("a name clash's resolver runs once, on the node of the oldest registration", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [older, younger] = contenders(cluster, b, a);
@@ -53,7 +53,7 @@ describe("name conflict verdicts", () => {
     ["older", 0],
     ["newer", 1],
   ] as const)(
-    "when the %s registration wins a name conflict, the loser exits and each watcher is notified once",
+    "when the %s registration wins a name clash, the loser exits and each watcher is notified once",
     (_age, index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -84,7 +84,7 @@ describe("name conflict verdicts", () => {
     },
   );
 
-  test("a conflict resolver can replace the metadata and notify the loser without ending it", () => {
+  test("a clash resolver can replace the metadata and notify the loser without ending it", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -100,7 +100,7 @@ describe("name conflict verdicts", () => {
     ["and notifies", true],
     ["without notifying", false],
   ])(
-    "a conflict resolver that picks no winner frees the name (%s the competing processes)",
+    "a clash resolver that picks no winner frees the name (%s the competing processes)",
     (_label, notify) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -116,7 +116,7 @@ describe("name conflict verdicts", () => {
     },
   );
 
-  test("watchers see every name conflict that ends without a winner", () => {
+  test("watchers see every name clash that ends without a winner", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     for (let round = 0; round < 2; round += 1) {
@@ -128,7 +128,7 @@ describe("name conflict verdicts", () => {
   });
 
   test.each(["fails", "picks an unknown process", "hangs"])(
-    "the oldest registration wins a name conflict if the resolver gives no valid answer: it %s",
+    "the oldest registration wins a name clash if the resolver gives no valid answer: it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -149,7 +149,7 @@ describe("name conflict verdicts", () => {
     },
   );
 
-  test("a reconnecting node learns the result of a name conflict exactly once", () => {
+  test("a reconnecting node learns the result of a name clash exactly once", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -167,7 +167,7 @@ describe("races", () => {
     ["older", 0],
     ["newer", 1],
   ] as const)(
-    "a name conflict's loser survives if the chosen winner, the %s holder, has already exited",
+    "a name clash's loser survives if the chosen winner, the %s holder, has already exited",
     (_age, index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -190,7 +190,7 @@ describe("races", () => {
     expect([a.holder("x"), b.notices]).toEqual([younger, []]);
   });
 
-  test("a name conflict is resolved again if its winner exits before the commit", () => {
+  test("a name clash is resolved again if its winner exits before the commit", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, second, third] = contenders(cluster, a, b, c);
@@ -206,7 +206,7 @@ describe("races", () => {
     expect([...a.exits, ...c.exits]).toEqual([]);
   });
 
-  test("a process that joins a name conflict late competes with the winner in a second round", () => {
+  test("a process that joins a name clash late competes with the winner in a second round", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, , third] = contenders(cluster, a, b, c);
@@ -218,7 +218,7 @@ describe("races", () => {
     expect(c.exits).toEqual([]);
   });
 
-  test("only one node at a time resolves a name conflict", () => {
+  test("only one node at a time resolves a name clash", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [oldest, , winner] = contenders(cluster, a, b, c);
@@ -231,7 +231,7 @@ describe("races", () => {
     expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
   });
 
-  test("another node takes over resolving a name conflict when the coordinator dies", () => {
+  test("another node takes over resolving a name clash when the coordinator dies", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [, second, third] = contenders(cluster, a, b, c);
@@ -244,7 +244,7 @@ describe("races", () => {
     expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
   });
 
-  test("a node refuses a name conflict's result from a coordinator that it considers down", () => {
+  test("a node refuses a name clash's result from a coordinator that it considers down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -257,7 +257,7 @@ describe("races", () => {
     expect(a.clashes).toHaveLength(1);
   });
 
-  test("a register call that causes a name conflict returns only after the conflict is resolved", () => {
+  test("a register call that causes a name clash returns only after the clash is resolved", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -269,7 +269,7 @@ describe("races", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "a node that requests a name whose conflict winner it cannot reach waits until it %s",
+    "a node that requests a name whose clash winner it cannot reach waits until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -293,7 +293,7 @@ test.each([
   ["lock reply", "promised"],
   ["commit message", "pin"],
   ["commit acknowledgement", "pinned"],
-] as const)("a name conflict is resolved after one retry if a %s is lost", (_message, kind) => {
+] as const)("a name clash is resolved after one retry if a %s is lost", (_message, kind) => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const [loser, winner] = contenders(cluster, a, b);
@@ -306,7 +306,7 @@ test.each([
   expect(a.scope.names.counts).toMatchObject({ resolverRuns: 1, pins: 1 });
 });
 
-test("a lost unlock message does not stop another node from resolving a name conflict", () => {
+test("a lost unlock message does not stop another node from resolving a name clash", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [oldest, second, third] = contenders(cluster, a, b, c);
@@ -321,7 +321,7 @@ test("a lost unlock message does not stop another node from resolving a name con
 });
 
 describe("two-phase commit", () => {
-  test("a name conflict's coordinator releases all its locks when one participant does not reply", () => {
+  test("a name clash's coordinator releases all its locks when one participant does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     contenders(cluster, a, b, c);
@@ -334,7 +334,7 @@ describe("two-phase commit", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("a name conflict's loser stays locked until its node learns the decision", () => {
+  test("a name clash's loser stays locked until its node learns the decision", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -354,7 +354,7 @@ describe("two-phase commit", () => {
     expect(cluster.count("unpromise")).toBe(1);
   });
 
-  test("a stale unlock message does not disturb the resolution of a name conflict", () => {
+  test("a stale unlock message does not disturb the resolution of a name clash", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -364,7 +364,7 @@ describe("two-phase commit", () => {
     expect(a.exits).toMatchObject([{ pid: loser }]);
   });
 
-  test("a name conflict's coordinator loses its locks when it rejoins the cluster", () => {
+  test("a name clash's coordinator loses its locks when it rejoins the cluster", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -376,7 +376,7 @@ describe("two-phase commit", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("a duplicate commit of a name conflict's result is acknowledged but written only once", () => {
+  test("a duplicate commit of a name clash's result is acknowledged but written only once", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, winner] = contenders(cluster, a, b);

@@ -40,7 +40,7 @@ test.each([
   ["were", true],
   ["were not", false],
 ])(
-  "the event for a name conflict without a winner says that the competing processes %s notified",
+  "the event for a name clash without a winner says that the competing processes %s notified",
   (_were, notify) => {
     using cluster = new NameCluster();
     clash(cluster);
@@ -52,7 +52,7 @@ test.each([
   },
 );
 
-test("watchers see a name conflict's competitors exactly as the resolver saw them", () => {
+test("watchers see a name clash's competitors exactly as the resolver saw them", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pids = clash(cluster);
@@ -85,7 +85,7 @@ test("a node's statistics count its pending, granted and refused name requests",
   ]);
 });
 
-test("a namespace discards its conflict resolver only when a different resolver is set", () => {
+test("a namespace discards its clash resolver only when a different resolver is set", () => {
   const { context, machine } = setUp();
   for (const resolver of [1, 1, 2]) machine.useResolver(resolver);
   expect(context.effects).toEqual([{ kind: "forgetResolver", resolver: 1 }]);
@@ -170,7 +170,7 @@ test("the wire codes for why a registration was replaced stay fixed, and unknown
   expect(supersedes.read([...wire, [a, 1, 99]]).map(({ how }) => how)).toEqual([...hows, "takenOver"]);
 });
 
-test("the wire codes of conflict verdicts stay fixed, and unknown codes mean no winner", () => {
+test("the wire codes of clash verdicts stay fixed, and unknown codes mean no winner", () => {
   const { settled } = nameOperations.namePut[1];
   const verdicts = [0, 1, 2, 99].map((code) => settled.read([[], makePid(a, 1), code])?.losers);
   expect(verdicts).toEqual(["exit", "notify", "none", "none"]);

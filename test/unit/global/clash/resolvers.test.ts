@@ -15,7 +15,7 @@ function resolverInClash(cluster: NameCluster): number | undefined {
 test.each([
   ["the holder's node", "a"],
   ["another node", "c"],
-] as const)("a name keeps its conflict resolver when %s registers it again", (_label, caller) => {
+] as const)("a name keeps its clash resolver when %s registers it again", (_label, caller) => {
   using cluster = new NameCluster();
   const pid = cluster.a.hold("x", { resolver: OWN });
   expect(cluster[caller].register("x", pid, { meta: "again" }).outcome).toBe("registration");
@@ -23,14 +23,14 @@ test.each([
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("a metadata update keeps the name's conflict resolver", () => {
+test("a metadata update keeps the name's clash resolver", () => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   cluster.a.update("x", 1);
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("registering a name again with another conflict resolver replaces the first", () => {
+test("registering a name again with another clash resolver replaces the first", () => {
   using cluster = new NameCluster();
   const { a } = cluster;
   a.register("x", a.hold("x", { resolver: 1 }), { resolver: OWN });
@@ -38,7 +38,7 @@ test("registering a name again with another conflict resolver replaces the first
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("a conflict resolver set for one name takes priority over the namespace's resolver", () => {
+test("a clash resolver set for one name takes priority over the namespace's resolver", () => {
   for (const [resolver, expected] of [
     [OWN, OWN],
     [0, 2],
@@ -61,14 +61,14 @@ test.each<[string, (cluster: NameCluster) => unknown]>([
   ["a takeover by another node", ({ b }) => b.hold("x", { takeover: true })],
   ["a transfer within the node", ({ a }) => a.transfer("x", a.spawn())],
   ["a transfer to another node", ({ a, b }) => a.transfer("x", b.spawn())],
-])("a conflict resolver is removed when its name registration ends: %s", (_how, end) => {
+])("a clash resolver is removed when its name registration ends: %s", (_how, end) => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   end(cluster);
   expect([...cluster.a.resolvers]).toEqual([]);
 });
 
-test("a refused or cancelled register request leaves the current holder's conflict resolver in place", () => {
+test("a refused or cancelled register request leaves the current holder's clash resolver in place", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x", { resolver: OWN });

@@ -15,7 +15,7 @@ const settled = (revision: number): SettledClash => {
   };
 };
 
-test("a name conflict is not reported again while it is in the cache of seen conflicts", () => {
+test("a name clash is not reported again while it is in the cache of seen clashes", () => {
   const heard = new SeenClashes();
   expect([heard.addIfNew(settled(0)), heard.addIfNew(settled(0))]).toEqual([true, false]);
   for (let revision = 1; revision < MAX_REMEMBERED_CLASHES; revision += 1) heard.addIfNew(settled(revision));
@@ -24,7 +24,7 @@ test("a name conflict is not reported again while it is in the cache of seen con
   expect(heard.addIfNew(settled(0)), "one more").toBe(true);
 });
 
-test("a name conflict's result is kept for as long as the winning registration exists", () => {
+test("a name clash's result is kept for as long as the winning registration exists", () => {
   const verdicts = new OwnVerdicts();
   verdicts.record("x", { id: 3 }, settled(3));
   verdicts.dropIfEnded("x", { id: 3 });
@@ -34,20 +34,20 @@ test("a name conflict's result is kept for as long as the winning registration e
   expect(verdicts.isEmpty).toBe(true);
 });
 
-test("the oldest results of name conflicts are evicted when their cache is full", () => {
+test("the oldest results of name clashes are evicted when their cache is full", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });
 
-test("storing a name conflict's result again postpones its eviction from the cache", () => {
+test("storing a name clash's result again postpones its eviction from the cache", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("two name conflicts count as duplicates if they share a winner or, lacking one, their oldest registration", () => {
+test("two name clashes count as duplicates if they share a winner or, lacking one, their oldest registration", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

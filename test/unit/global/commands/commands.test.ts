@@ -131,7 +131,7 @@ describe.each([
 
 describe("concurrent name commands", () => {
   test.each(["a", "b", "c"] as const)(
-    "exactly one of three concurrent registrations of a name succeeds (coordinated by node %s)",
+    "exactly one of three concurrent registrations of a name succeeds (node %s is the arbiter)",
     (arbiter) => {
       using cluster = new NameCluster();
       const name = cluster.nameAt(cluster[arbiter]);

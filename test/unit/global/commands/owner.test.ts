@@ -80,35 +80,35 @@ test.each<[string, SupersededHow, { serial: number; was: number }, object, objec
     [],
   ],
   [
-    "in a conflict exits, with the winner in its exit reason",
+    "in a clash exits, with the winner in its exit reason",
     "clashExit",
     { serial: 7, was: 0 },
     { reason: CLASH },
     [{ kind: "exit", reason: CLASH }],
   ],
   [
-    "in a conflict exits even if the winner has released the name",
+    "in a clash exits even if the winner has released the name",
     "clashExit",
     { serial: 0, was: 7 },
     { reason: NO_WINNER },
     [{ kind: "exit", reason: NO_WINNER }],
   ],
   [
-    "in a conflict gets a notification instead of exiting, if the resolver chooses that",
+    "in a clash gets a notification instead of exiting, if the resolver chooses that",
     "clashNotify",
     { serial: 7, was: 0 },
     { reason: CLASH },
     [{ kind: "notify", notice: CLASH }],
   ],
   [
-    "in a conflict that nobody wins is notified, if the resolver chooses that",
+    "in a clash that nobody wins is notified, if the resolver chooses that",
     "clashFreed",
     { serial: 0, was: 7 },
     { reason: NO_WINNER },
     [{ notice: { kind: "nameClash" } }],
   ],
   [
-    "in a conflict that nobody wins is not notified, if the resolver chooses silence",
+    "in a clash that nobody wins is not notified, if the resolver chooses silence",
     "clashDropped",
     { serial: 0, was: 7 },
     { reason: NO_WINNER },
@@ -280,7 +280,7 @@ test("an exiting process leaves a release record (tombstone) only for the names 
 });
 
 test.each(["clashExit", "clashDropped"] as const)(
-  "resolving a name conflict does not revive a registration that the loser had replaced (%s)",
+  "resolving a name clash does not revive a registration that the loser had replaced (%s)",
   (how) => {
     const { context, hold, owner, writes } = setUp();
     hold();

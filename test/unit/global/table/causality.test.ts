@@ -30,7 +30,7 @@ describe("replaced registrations", () => {
   });
 });
 
-test("a registration that lost a name conflict is not relabelled as taken over", () => {
+test("a registration that lost a name clash is not relabelled as taken over", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

@@ -40,7 +40,7 @@ test.each([
   ["notify", 1],
   ["none", 2],
 ] as const)(
-  "the wire format of a name conflict's winning registration stays fixed (action on losers: %s)",
+  "the wire format of a name clash's winning registration stays fixed (action on losers: %s)",
   (losers, code) => {
     const put: NamePut = {
       ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes },

@@ -294,7 +294,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("no takeover is reported when a name passes from a conflict's loser to a third process", () => {
+  test("no takeover is reported when a name passes from a clash's loser to a third process", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));

@@ -56,7 +56,7 @@ test.each(Object.entries(WORKLOADS))(
   },
 );
 
-test("a name conflict between high-latency nodes is resolved", () =>
+test("a name clash between high-latency nodes is resolved", () =>
   run(async (sim, nodes) => {
     sim.partition(...nodes.map((node) => [node]));
     await sim.eventually(() => nodes.every((node) => node.nodes().length === 1));

@@ -101,7 +101,7 @@ describe("error messages", () => {
     );
   });
 
-  test("an error for an invalid conflict resolver result shows what was given and what is expected", () => {
+  test("an error for an invalid clash resolver result shows what was given and what is expected", () => {
     const errors: unknown[] = [];
     const silent = (): void => {};
     const logger = {

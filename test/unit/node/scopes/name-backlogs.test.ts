@@ -242,7 +242,7 @@ describe("many updates of one name", () => {
       expect(results).toEqual(["OK", "OK", true]);
     }));
 
-  test("an update that seemed to change nothing stays ahead of the next one after a conflict", () =>
+  test("an update that seemed to change nothing stays ahead of the next one after a clash", () =>
     withHeldName(async (_, a, b) => {
       await Promise.all([
         a.names.update("n", () => 7),

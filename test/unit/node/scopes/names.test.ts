@@ -208,7 +208,7 @@ describe("names", () => {
     for (const name of names) expect(b.names.whereis(name)?.pid).toBe(process.pid);
   });
 
-  test("a conflict resolver can be set only for local processes", async () => {
+  test("a clash resolver can be set only for local processes", async () => {
     const shells = new Shells("remote resolver");
     const [a, b] = await shells.startAll("a", "b");
     const there = b.spawn();
@@ -216,7 +216,7 @@ describe("names", () => {
     await expect(registered).rejects.toThrow(NotLocalError);
   });
 
-  test("a name conflict after a partition is decided by the resolver of the oldest registration", async () => {
+  test("a name clash after a partition is decided by the resolver of the oldest registration", async () => {
     const shells = new Shells("clash");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a"], ["b"]]);

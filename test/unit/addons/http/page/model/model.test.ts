@@ -16,7 +16,7 @@ const HELLO = {
   timeline: "one",
 };
 
-describe("the dashboard model", () => {
+describe("the live page's model", () => {
   let model: Model;
 
   beforeEach(() => {
@@ -51,7 +51,7 @@ describe("the dashboard model", () => {
     return { tone, headline, details: toPlainText(details) };
   };
 
-  test("the dashboard counts a lease-backed singleton once, on the node that runs it", () => {
+  test("the live page counts a lease-backed singleton once, on the node that runs it", () => {
     const candidate = (city: string, runs: boolean) => ({
       ...member("singleton:job", city),
       meta: { strict: true, runs },
@@ -65,7 +65,7 @@ describe("the dashboard model", () => {
     expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
   });
 
-  test("the dashboard hides internal groups and CLI nodes from its counts by default", () => {
+  test("the live page hides internal groups and CLI nodes from its counts by default", () => {
     state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
     state("lost-nodes", [lost("rollcall-cli-b")]);
     state("groups", [
@@ -80,11 +80,11 @@ describe("the dashboard model", () => {
     expect(summarizeHealth(model, START_MS).headline).toBe("3 of 4 nodes are reachable");
   });
 
-  test("the dashboard computes the clock skew between the node and the browser", () => {
+  test("the live page computes the clock skew between the node and the browser", () => {
     expect(model.skewMs).toBe(5_000);
   });
 
-  test("the dashboard keeps showing the old table until the new one is fully received", () => {
+  test("the live page keeps showing the old table until the new one is fully received", () => {
     state("names", [name("a", "oslo")]);
     state("names", [name("b", "oslo")], "resync", false);
     expect([...model.names.keys()]).toEqual(["a"]);
@@ -93,14 +93,14 @@ describe("the dashboard model", () => {
     expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 2, strict: 0, members: 0 });
   });
 
-  test("the dashboard discards a partly received table when the table is resent", () => {
+  test("the live page discards a partly received table when the table is resent", () => {
     state("names", [name("a", "oslo")], "state", false);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
     state("names", [name("b", "oslo")]);
     expect([...model.names.keys()]).toEqual(["b"]);
   });
 
-  test("the dashboard reports when a table is resynchronized, but not when it is first loaded", () => {
+  test("the live page reports when a table is resynchronized, but not when it is first loaded", () => {
     state("names", []);
     state("events", [], "resync");
     expect(model.resyncedAtMs).toBe(Number.NEGATIVE_INFINITY);
@@ -108,7 +108,7 @@ describe("the dashboard model", () => {
     expect(model.resyncedAtMs).toBe(START_MS);
   });
 
-  test("the dashboard keeps per-node counts correct through every change", () => {
+  test("the live page keeps per-node counts correct through every change", () => {
     applyEvent("names", "registered", name("a", "oslo"));
     applyEvent("names", "registered", name("a", "lima"));
     applyEvent("names", "updated", name("a", "lima"));
@@ -127,7 +127,7 @@ describe("the dashboard model", () => {
     expect([model.members, model.groups.size]).toEqual([0, 0]);
   });
 
-  test("a late event about an old lease does not remove the dashboard's current lease", () => {
+  test("a late event about an old lease does not remove the live page's current lease", () => {
     applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
     applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
     applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
@@ -135,7 +135,7 @@ describe("the dashboard model", () => {
     expect(model.holdings(nodeOf("lima")).strict).toBe(0);
   });
 
-  test("the dashboard resets its timeline only when it connects to a new server instance", () => {
+  test("the live page resets its timeline only when it connects to a new server instance", () => {
     const timelineEvent = new EventBuilder().registered("a", "oslo");
     applyEvent("events", "registered", timelineEvent);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
@@ -146,11 +146,11 @@ describe("the dashboard model", () => {
     expect(model.timeline.entries[0]?.count).toBe(2);
   });
 
-  test("the dashboard's health summary is unknown until the first event arrives", () => {
+  test("the live page's health summary is unknown until the first event arrives", () => {
     expect(summarizeHealth(new Model(), START_MS).tone).toBe("unknown");
   });
 
-  test("the dashboard's health summary shows how many nodes are reachable", () => {
+  test("the live page's health summary shows how many nodes are reachable", () => {
     state("nodes", [node("oslo")]);
     expect(now(0)).toMatchObject({ tone: "alone", headline: "This node is alone" });
     state("nodes", [node("oslo"), node("lima")]);
@@ -163,7 +163,7 @@ describe("the dashboard model", () => {
     });
   });
 
-  test("the dashboard's health summary shows a node's loss and return, with times and name conflicts", () => {
+  test("the live page's health summary shows a node's loss and return, with times and name clashes", () => {
     state("nodes", [node("oslo"), node("lima"), node("cairo")]);
     state("lost-nodes", [
       lost("perth"),
@@ -222,7 +222,7 @@ describe("the dashboard model", () => {
     ]);
   });
 
-  test("the dashboard's health summary ignores graceful stops and restarts, and its alerts expire", () => {
+  test("the live page's health summary ignores graceful stops and restarts, and its alerts expire", () => {
     state("nodes", [node("oslo"), node("lima")]);
     state("lost-nodes", [lost("perth", { reason: { ...silent("perth"), cause: "left" } })]);
     expect(now(1_000).tone).toBe("good");
@@ -240,7 +240,7 @@ describe("the dashboard model", () => {
 });
 
 describe("topMatches", () => {
-  test("the dashboard's search returns the first matches in sorted order, and counts all matches", () => {
+  test("the live page's search returns the first matches in sorted order, and counts all matches", () => {
     const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
     const isEven = (number: number) => number % 2 === 0;
     const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);

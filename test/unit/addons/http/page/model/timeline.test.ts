@@ -15,7 +15,7 @@ describe("the timeline", () => {
   const words = () => timeline.entries.map(({ parts }) => toPlainText(parts));
   const tones = () => timeline.entries.map(({ tone }) => tone);
 
-  test("the dashboard timeline lists the newest events first, each with its severity", () => {
+  test("the live page's timeline lists the newest events first, each with its severity", () => {
     timeline.add(builder.event("nodes", "up", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(builder.event("nodes", "suspect", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(
@@ -44,7 +44,7 @@ describe("the timeline", () => {
     expect(tones()).toEqual(["calm", "calm"]);
   });
 
-  test("the dashboard timeline groups a lost node's removals into one entry for names and one for members", () => {
+  test("the live page's timeline groups a lost node's removals into one entry for names and one for members", () => {
     for (let index = 0; index < 1_000; index += 1) {
       timeline.add(builder.unregistered(`shard/${index}`, "perth", silent("perth"), index));
       timeline.add(
@@ -57,7 +57,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the dashboard timeline does not group events with different nodes, reasons or times", () => {
+  test("the live page's timeline does not group events with different nodes, reasons or times", () => {
     timeline.add(builder.registered("a", "oslo"));
     timeline.add(builder.registered("b", "lima"));
     timeline.add(builder.unregistered("c", "oslo", { kind: "released" }));
@@ -67,7 +67,7 @@ describe("the timeline", () => {
     expect(timeline.entries).toHaveLength(5);
   });
 
-  test("the dashboard timeline reports a failover when a lost name gets a new holder", () => {
+  test("the live page's timeline reports a failover when a lost name gets a new holder", () => {
     timeline.add(builder.unregistered("billing", "delhi", silent("delhi")));
     builder.atMs += 1_200;
     timeline.add(builder.registered("billing", "cairo"));
@@ -75,7 +75,7 @@ describe("the timeline", () => {
     expect(tones()[0]).toBe("moved");
   });
 
-  test("the dashboard timeline does not mistake ordinary changes of a name's owner for failovers", () => {
+  test("the live page's timeline does not mistake ordinary changes of a name's owner for failovers", () => {
     timeline.add(builder.unregistered("a", "delhi", { kind: "released" }));
     timeline.add(builder.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");
@@ -88,7 +88,7 @@ describe("the timeline", () => {
     expect(words()[0]).toBe("c (AP) registered by cairo");
   });
 
-  test("the dashboard timeline shows a lease's current holder and fencing token", () => {
+  test("the live page's timeline shows a lease's current holder and fencing token", () => {
     const lease = (event: string, city: string, token: string) =>
       builder.event("strict-names", event, { name: "ledger", node: nodeOf(city), pid: pidOf(city), token });
     timeline.add(lease("granted", "perth", "17"));
@@ -117,14 +117,14 @@ describe("the timeline", () => {
       { keep: "none", notify: true },
       "no process keeps it. It was held by delhi and cairo",
     ],
-  ])("the dashboard timeline describes the outcome of a name conflict: %s", (_label, verdict, expected) => {
+  ])("the live page's timeline describes the outcome of a name clash: %s", (_label, verdict, expected) => {
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     timeline.add(builder.event("names", "clash", { name: "billing", contenders, verdict }));
     expect(words()).toEqual([`Clash over billing: ${expected}`]);
     expect(timeline.clashes).toHaveLength(1);
   });
 
-  test("the dashboard timeline lists a name conflict once, even if several events report it", () => {
+  test("the live page's timeline lists a name clash once, even if several events report it", () => {
     const clashes = () =>
       timeline.clashes.map(
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
@@ -155,7 +155,7 @@ describe("the timeline", () => {
     expect(timeline.clashes).toHaveLength(3);
   });
 
-  test("the dashboard timeline counts events per second by category", () => {
+  test("the live page's timeline counts events per second by category", () => {
     timeline.add(builder.registered("a", "oslo"));
     timeline.add(builder.unregistered("b", "lima", silent("lima")));
     builder.atMs += 1_000;
@@ -170,7 +170,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the dashboard timeline counts missed events from gaps in their sequence numbers", () => {
+  test("the live page's timeline counts missed events from gaps in their sequence numbers", () => {
     timeline.add(builder.registered("a", "oslo"));
     builder.skip(5_000);
     timeline.add(builder.registered("b", "oslo"));
@@ -182,14 +182,14 @@ describe("the timeline", () => {
     expect(timeline.missed).toBe(5_000);
   });
 
-  test("the dashboard timeline ignores duplicate events", () => {
+  test("the live page's timeline ignores duplicate events", () => {
     const timelineEvent = builder.registered("a", "oslo");
     timeline.add(timelineEvent);
     timeline.add(timelineEvent);
     expect(timeline.entries.map(({ count }) => count)).toEqual([1]);
   });
 
-  test("the dashboard timeline drops old entries, however many events arrive", () => {
+  test("the live page's timeline drops old entries, however many events arrive", () => {
     for (let second = 0; second < 2_000; second += 1) {
       timeline.add(builder.unregistered(`n${second}`, "oslo", { kind: "normal" }));
       builder.atMs += 3_000;

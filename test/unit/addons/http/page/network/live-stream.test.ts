@@ -41,7 +41,7 @@ class FakeRequest {
   }
 }
 
-describe("the dashboard's event stream", () => {
+describe("the live page's event stream", () => {
   let asked: FakeRequest[];
   let timers: Map<() => void, number>;
   let statuses: Status[];
@@ -96,7 +96,7 @@ describe("the dashboard's event stream", () => {
     await settle("live");
   };
 
-  test("the dashboard's event stream delivers events once the server has responded", async () => {
+  test("the live page's event stream delivers events once the server has responded", async () => {
     live.start();
     await accepted();
     last().say("id: 1\ndata: one\n\ndata: tw");
@@ -107,7 +107,7 @@ describe("the dashboard's event stream", () => {
     expect(last().headers.has("authorization")).toBe(false);
   });
 
-  test("the dashboard's event stream resumes from its last event id, with the current token", async () => {
+  test("the live page's event stream resumes from its last event id, with the current token", async () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");
@@ -121,7 +121,7 @@ describe("the dashboard's event stream", () => {
     expect(last().headers.get("authorization")).toBe("Bearer secret");
   });
 
-  test("the dashboard's event stream starts from scratch after its handler throws", async () => {
+  test("the live page's event stream starts from scratch after its handler throws", async () => {
     live.start();
     await accepted();
     takes = () => {
@@ -134,7 +134,7 @@ describe("the dashboard's event stream", () => {
     expect(last().headers.has("last-event-id")).toBe(false);
   });
 
-  test("the dashboard's event stream backs off up to a limit, and resets the delay after receiving data", async () => {
+  test("the live page's event stream backs off up to a limit, and resets the delay after receiving data", async () => {
     const waits: number[] = [];
     live.start();
     for (let tries = 0; tries < 6; tries += 1) {
@@ -152,7 +152,7 @@ describe("the dashboard's event stream", () => {
     expect([...timers.values()]).toEqual([300]);
   });
 
-  test("the dashboard's event stream does not reconnect after a refusal until it is restarted", async () => {
+  test("the live page's event stream does not reconnect after a refusal until it is restarted", async () => {
     live.start();
     last().refuse(401, "this takes a token");
     await settle("refused");
@@ -163,7 +163,7 @@ describe("the dashboard's event stream", () => {
     expect(kinds()).toEqual(["connecting", "refused", "connecting", "live"]);
   });
 
-  test("the dashboard's event stream drops a connection that sends nothing, not even a comment", async () => {
+  test("the live page's event stream drops a connection that sends nothing, not even a comment", async () => {
     live.start();
     await accepted();
     const [before] = timers.keys();
@@ -176,7 +176,7 @@ describe("the dashboard's event stream", () => {
     expect(statuses.at(-1)).toMatchObject({ why: "the server stopped answering" });
   });
 
-  test("the dashboard's event stream disconnects while paused, and resumes where it left off", async () => {
+  test("the live page's event stream disconnects while paused, and resumes where it left off", async () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");

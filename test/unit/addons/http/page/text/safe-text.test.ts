@@ -19,7 +19,7 @@ describe("untrusted text", () => {
     ["shows a stray variation selector as an escape sequence", "a\ufe0f", "a\\u{fe0f}"],
     ["shows accented and non-Latin letters unchanged", "Zürich 東京 عمان", "Zürich 東京 عمان"],
     ["shows emoji unchanged", "❤️ 👩‍💻 👍🏽", "❤️ 👩‍💻 👍🏽"],
-  ])("the dashboard %s", (_label, text, shown) => {
+  ])("the live page %s", (_label, text, shown) => {
     expect(escapeInvisible(text)).toBe(shown);
   });
 

@@ -321,7 +321,7 @@ test("reading a deleted object waits for its stop hook without blocking other ob
   expect(await shells.until(read)).toBe(0);
 });
 
-test("a node stops serving a shard after losing a conflict over its ownership, even during a drain", async () => {
+test("a node stops serving a shard after losing a clash over its ownership, even during a drain", async () => {
   const { nodes, shells, store } = await startCluster("clash", "first", "spare", "third");
   const [winner, , loser] = nodes;
   const calls = { work: never, where: (self: Self<number>) => self.pid.split("@")[0] };

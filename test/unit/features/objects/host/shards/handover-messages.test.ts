@@ -58,7 +58,7 @@ test("object states are handed over in batches of half the maximum message size"
 
 test.each([
   ["shard notifies only nodes that owned it at the same time", false, ["other:", "winner:"]],
-  ["leased shard notifies only the node that won the ownership conflict", true, ["winner:"]],
+  ["leased shard notifies only the node that won the ownership clash", true, ["winner:"]],
 ])("handing over an empty %s", async (_label, strict, expected) => {
   const { handover, sent, world } = setUp(strict);
   await handover.handOver(1, [], undefined);

@@ -110,7 +110,7 @@ test("a shard is not owned once its lease has run out", async () => {
 });
 
 test.each([
-  ["in an ownership conflict", { kind: "nameClash", winner: "w" }, false, []],
+  ["in an ownership clash", { kind: "nameClash", winner: "w" }, false, []],
   ["along with its lease", { kind: "leaseLost" }, true, ["release"]],
 ])("a node that loses a shard %s stops the shard's objects only once", async (_, notice, strict, freed) => {
   const { acquire, after, close, ownership } = setUp({ strict });

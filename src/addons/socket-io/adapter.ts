@@ -7,7 +7,7 @@ import { LazyJoin } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
 import type { AdapterStats } from "./mesh.ts";
-import type { Flags } from "./router.ts";
+import type { Flags } from "./operations.ts";
 import { type RefusalReason, roomsOf, type Session } from "./session.ts";
 
 export type Namespace = { readonly name: string; readonly server: object };

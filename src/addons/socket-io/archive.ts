@@ -20,10 +20,8 @@ type PackedPart =
 export type Archive = readonly [rows: Row[], cuts: Cut[], histories: PackedPart[][]];
 
 /** What servers of 0.2.0 exchange instead: each event once, and for each session its base offset and its events, oldest first. */
-export type EventLists = readonly [
-  events: [offset: string, line: string][],
-  histories: ([base: string | null, number[]] | null)[],
-];
+export type EventLists = readonly [events: [offset: string, line: string][], histories: EventList[]];
+type EventList = [base: string | null, indexes: number[]] | null;
 
 /** Takes events from all rooms in turn, newest first, so quiet rooms are complete and busy ones share the rest of `maxBytes`. */
 export function packArchive(histories: readonly (readonly Part[])[], maxBytes: number): Archive {
@@ -70,8 +68,8 @@ export function unpackArchive([rows, cuts, histories]: Archive, atMs: number): [
     return { ...marker, sender, seq, atMs, line: line ?? undefined, excluded: skipped };
   });
   const at = (index: number): Entry => entries[index] as Entry;
-  for (const [index, row] of rows.entries())
-    at(index).previous = row[6]?.map(([chain, earlier]) => [chain, at(earlier)]);
+  for (const [index, [, , , , , , previous]] of rows.entries())
+    at(index).previous = previous?.map(([chain, earlier]) => [chain, at(earlier)]);
   const unpackPart = (part: PackedPart): Part =>
     Array.isArray(part)
       ? part.map(at)
@@ -87,7 +85,7 @@ export function unpackArchive([rows, cuts, histories]: Archive, atMs: number): [
 /** @param histories the events of each session, newest first, or undefined for a session that cannot move */
 export function toEventLists(histories: readonly (Iterable<Entry> | undefined)[], limit: number): EventLists {
   const entries = new Map<Entry, number>();
-  const lists = histories.map((history): EventLists[1][number] => {
+  const lists = histories.map((history): EventList => {
     const indexes: number[] = [];
     for (const entry of history ?? []) {
       if (entry.line === undefined || indexes.length >= limit)
@@ -101,9 +99,11 @@ export function toEventLists(histories: readonly (Iterable<Entry> | undefined)[]
 
 export function fromEventLists([events, histories]: EventLists): Archive {
   const rows = events.map(([offset, line]): Row => [0, offset, line]);
-  const parts = histories.map((list) =>
-    list ? [[...list[1].toReversed(), rows.push([0, list[0]]) - 1]] : [],
-  );
+  const parts = histories.map((list) => {
+    if (!list) return [];
+    const [base, indexes] = list;
+    return [[...indexes.toReversed(), rows.push([0, base]) - 1]];
+  });
   return [rows, [], parts];
 }
 

@@ -4,7 +4,7 @@ import { encode } from "./codec.ts";
 import { now, REQUEST_MS } from "./mesh.ts";
 
 /** Hashes of what may identify a client's user: its `auth`, and the headers and query of its connection. */
-export type Login = readonly [auth: number, request: number];
+export type Login = { readonly auth: number; readonly request: number };
 
 interface Client {
   readonly request?: { readonly headers?: Record<string, unknown>; readonly _query?: object };
@@ -63,13 +63,13 @@ export class ConnectAttempts {
     const { pid, offset, ...credentials } = Object(auth);
     const { EIO, sid, t, transport, ...query } = Object(client.request?._query);
     const { authorization, cookie } = client.request?.headers ?? {};
-    const login: Login = [hashOf(credentials), hashOf({ authorization, cookie, query })];
+    const login: Login = { auth: hashOf(credentials), request: hashOf({ authorization, cookie, query }) };
     const first = this.#pending.get(client)?.get(namespace);
     if (first !== undefined) {
-      if (first.hash !== login[0] || now() > first.untilMs) client.close();
+      if (first.hash !== login.auth || now() > first.untilMs) client.close();
       return false;
     }
-    const attempt = { hash: login[0], untilMs: now() + REQUEST_MS };
+    const attempt = { hash: login.auth, untilMs: now() + REQUEST_MS };
     if (pid !== undefined) getOrCreate(this.#pending, client, () => new Map()).set(namespace, attempt);
     this.login = login;
     return true;

@@ -1,10 +1,11 @@
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { nodeOfPid, startTimeOf } from "../../kernel/ids.ts";
-import { decode, encode } from "./codec.ts";
+import { encode } from "./codec.ts";
 import { type Cut, EVERYBODY, eventsOf, keysOf } from "./journal.ts";
-import { isCurrent, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
-import type { Flags, RecentOperations, Target } from "./router.ts";
+import { isCurrent, now, type Peer, REQUEST_MS } from "./mesh.ts";
+import { type Command, type Emit, packTarget, readOperation, type Target } from "./operations.ts";
+import type { RecentOperations } from "./router.ts";
 import type { RecoveryHost, Session, SessionTable } from "./session.ts";
 
 /** How long a session with a withheld emit waits for an away sender. One that returns can be heard before it is a member again. */
@@ -168,7 +169,7 @@ export class DeferredSenders {
   /** The operation may be meant for a session that has moved away. Its new server must learn of it, in case the sender dies now. */
   #report(sender: string, target: Target): void {
     const { mesh, settings } = this.#host;
-    for (const peer of mesh.servers()) mesh.send(peer, encode(["withheld", 0, target, sender]));
+    for (const peer of mesh.servers()) mesh.send(peer, encode(["withheld", 0, packTarget(target), sender]));
     if (this.#unaware.get(sender)) return;
     this.#unaware.set(sender, true);
     const peer = mesh.all.get(sender as Peer["pid"]);
@@ -202,13 +203,9 @@ export class DeferredSenders {
       if (dropped.id > seenId && dropped.atMs + toLocalMs >= joinedAtMs) this.#end(session);
     }
     for (const [line, atMs, sentIds] of operations) {
-      const [kind, id, target, flags, data] = decode<Operation>(line) as [
-        string,
-        number,
-        Target,
-        Flags,
-        unknown[],
-      ];
+      const operation = readOperation(line) as Emit | Command;
+      const target = "target" in operation ? operation.target : operation;
+      const { id, kind } = operation;
       const skipped = new Set<string>();
       const due = this.#recovery.journal.select(target).filter((session) => {
         const { inheritedId = Infinity, origin = "", seenId = 0 } = asked.get(session) ?? {};
@@ -222,10 +219,12 @@ export class DeferredSenders {
       for (const session of due) {
         // A command has lost its place among the emits. An emit may have come through an earlier server that has forgotten its sender.
         const isInDoubt = asked.get(session)?.origin === "" && atMs + toLocalMs <= (session.moved?.atMs ?? 0);
-        if (kind !== "emit" || (isInDoubt && !flags.volatile)) this.#end(session);
+        if (kind !== "emit" || (isInDoubt && !operation.flags.volatile)) this.#end(session);
       }
-      if (kind === "emit" && due.length > 0 && !flags.volatile)
-        this.#host.guard(() => this.#host.deliver(target, flags, data, "", 1, line, skipped));
+      if (kind === "emit" && due.length > 0 && !operation.flags.volatile)
+        this.#host.guard(() =>
+          this.#host.deliver(target, operation.flags, operation.data, "", 1, line, skipped),
+        );
     }
   }
 

@@ -2,8 +2,9 @@ import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { REQUEST_MS } from "./mesh.ts";
+import type { Flags, Target } from "./operations.ts";
 import { type EmitterOptions, parseOptions } from "./options.ts";
-import { type Flags, Router, type Target } from "./router.ts";
+import { Router } from "./router.ts";
 
 const RESERVED_EVENTS = new Set([
   "connect",
@@ -20,6 +21,8 @@ const UNRESERVED = "an event name that Socket.IO does not reserve";
 const CLOSED = "The emitter or its node is closed, so nothing was sent.";
 const NO_SERVERS =
   "The emitter knows no Socket.IO server. Check that it has the same cluster, bus and key as the servers.";
+
+const EVERY_SOCKET: Target = { namespace: "/", rooms: [], except: [] };
 
 type Rooms = string | readonly string[];
 
@@ -46,7 +49,7 @@ export class EmitterTarget {
   readonly #target: Target;
   readonly #flags: Flags;
 
-  constructor(router: Router, target: Target = ["/", [], []], flags: Flags = {}) {
+  constructor(router: Router, target: Target = EVERY_SOCKET, flags: Flags = {}) {
     this.#router = router;
     this.#target = target;
     this.#flags = flags;
@@ -55,16 +58,13 @@ export class EmitterTarget {
   /** Returns the same selection in another namespace. The leading `/` is optional. */
   of(namespace: string): EmitterTarget {
     const name = namespace.startsWith("/") ? namespace : `/${namespace}`;
-    return new EmitterTarget(this.#router, [name, this.#target[1], this.#target[2]], this.#flags);
+    return new EmitterTarget(this.#router, { ...this.#target, namespace: name }, this.#flags);
   }
 
   /** Returns a selection of the sockets in these rooms, or in the rooms of earlier `to` calls. */
   to(rooms: Rooms): EmitterTarget {
-    return new EmitterTarget(
-      this.#router,
-      [this.#target[0], this.#target[1].concat(rooms), this.#target[2]],
-      this.#flags,
-    );
+    const target = { ...this.#target, rooms: this.#target.rooms.concat(rooms) };
+    return new EmitterTarget(this.#router, target, this.#flags);
   }
 
   /** The same as `to`. */
@@ -74,11 +74,8 @@ export class EmitterTarget {
 
   /** Returns the selection without the sockets in these rooms. */
   except(rooms: Rooms): EmitterTarget {
-    return new EmitterTarget(
-      this.#router,
-      [this.#target[0], this.#target[1], this.#target[2].concat(rooms)],
-      this.#flags,
-    );
+    const target = { ...this.#target, except: this.#target.except.concat(rooms) };
+    return new EmitterTarget(this.#router, target, this.#flags);
   }
 
   /** The same selection, whose events may be dropped for a client that is not ready to receive them. */
@@ -155,17 +152,17 @@ export class EmitterTarget {
     const ack = args.at(-1);
     if (this.#router.mesh.isClosed && typeof ack === "function")
       nextMicrotask(() => this.#router.guard(() => ack(new Error(CLOSED), [])));
-    this.#send(() => this.#router.serverSideEmit(this.#target[0], [event, ...args]));
+    this.#send(() => this.#router.serverSideEmit(this.#target.namespace, [event, ...args]));
   }
 
   /** The number of sockets in a room, or in the namespace, without a request. A new emitter knows it after `flushed()`. */
   socketCount(room?: string): number {
-    return this.#router.socketCount(this.#target[0], room ?? null);
+    return this.#router.socketCount(this.#target.namespace, room ?? null);
   }
 
   /** The number of sockets in each room of the namespace, without a request. */
   roomCounts(): Map<string, number> {
-    return this.#router.roomCounts(this.#target[0]);
+    return this.#router.roomCounts(this.#target.namespace);
   }
 
   #send(send: () => void): void {

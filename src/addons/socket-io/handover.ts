@@ -14,8 +14,9 @@ import { decode, encodableFields, encode } from "./codec.ts";
 import type { Deferral, DeferredSenders } from "./deferred.ts";
 import type { FeedTails } from "./feeds.ts";
 import { type Cut, EVERYBODY, eventsOf, LOCAL, markerOf } from "./journal.ts";
-import { isCurrent, now, type Operation, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
-import { type Room, STALLED_MS } from "./router.ts";
+import { isCurrent, now, type Peer, REQUEST_MS, type Request } from "./mesh.ts";
+import type { HandoverRequest, Room } from "./operations.ts";
+import { STALLED_MS } from "./router.ts";
 import {
   type RecoveryHost,
   type RefusalReason,
@@ -42,7 +43,10 @@ type SessionState = readonly [
   ...[namespace: string, sid: string, pid: string, rooms: Room[], data: unknown, ttlMs: number],
   ...[copy?: string, joinedAtMs?: number[], parent?: number, connection?: string],
 ];
-type ExportRequest = [wanted: [pid: string, rooms: Room[]][], Cut, offset: string | null, silent?: string[]];
+type PackedLogin = [auth: number, request: number];
+type ReleaseRequest = [namespace: string, pid: string, isNew?: boolean, login?: PackedLogin | undefined];
+type Wanted = [pid: string, rooms: Room[]];
+type ExportRequest = [wanted: Wanted[], Cut, offset: string | null, silent?: string[]];
 /** A session that cannot move has no parts in the archive. */
 type Export = {
   readonly archive: Archive;
@@ -76,14 +80,15 @@ export class SessionHandover {
   }
 
   /** Answers a request of another server. */
-  async answer(peer: Peer, [kind, , ...fields]: Operation): Promise<unknown> {
+  async answer(peer: Peer, { fields, kind }: HandoverRequest): Promise<unknown> {
     if (kind === "export") return this.#export(peer, fields as ExportRequest);
     if (kind === "adopt") {
       const [states, reasons = []] = fields as [SessionState[], [string, RefusalReason][]?];
       for (const [pid, reason] of reasons) if (hasEnded(reason)) this.#recovery.remember(pid, reason);
       return !this.isClosing && this.#pull(peer, states, null);
     }
-    const [namespace, pid, isNew = false, login] = fields as [string, string, boolean?, Login?];
+    const [namespace, pid, isNew = false, hashes] = fields as ReleaseRequest;
+    const login = hashes ? readLogin(hashes) : undefined;
     const session = await this.#recovery.release(namespace, pid, login);
     return (session && this.#stateOf(session, isNew)) ?? (isNew && this.#recovery.reasons.get(pid));
   }
@@ -123,7 +128,7 @@ export class SessionHandover {
     for (let attempt = 0; attempt < ATTEMPTS && now() < untilMs; attempt += 1) {
       if (isMoving()) await byPid.get(pid)?.settled;
       if (!isWanted()) return;
-      const fields = [namespace, pid, true, login];
+      const fields: ReleaseRequest = [namespace, pid, true, login && [login.auth, login.request]];
       const request = await mesh.ask(
         mesh.liveServers(),
         "release",
@@ -173,22 +178,16 @@ export class SessionHandover {
   /** Never rejects. @param offset the client's, if it is known */
   #pull(from: Peer, offered: readonly SessionState[], offset: string | null): Promise<void> {
     const recovery = this.#recovery;
-    const states = offered.filter(([, sid, pid]) => !recovery.byPid.has(pid) && !recovery.bySid.has(sid));
-    const moving = states.map(
-      ([namespace, sid, pid, json, plain, ttlMs, copy, times, parent = -1, connection]) => {
-        const value = copy && fromText(copy);
-        const { data, rooms } = (value ?? { data: plain, rooms: json }) as { data: unknown; rooms: Room[] };
-        const joinedAtMs = times?.map((atMs) => atMs + from.link.peerToLocalMs);
-        const session = recovery.open(
-          { namespace, sid, pid, parent, connection, state: "moving" },
-          rooms,
-          joinedAtMs,
-        );
-        return { session, data, ttlMs };
-      },
-    );
+    const { byPid, bySid } = recovery;
+    const states = offered.map(readState).filter(({ pid, sid }) => !byPid.has(pid) && !bySid.has(sid));
+    const moving = states.map(({ copy, joinedAtMs, json, ttlMs, ...identity }) => {
+      const { data, rooms } = ((copy && fromText(copy)) ?? json) as typeof json;
+      const localJoinedAtMs = joinedAtMs?.map((atMs) => atMs + from.link.peerToLocalMs);
+      const session = recovery.open({ ...identity, state: "moving" }, rooms, localJoinedAtMs);
+      return { session, data, ttlMs };
+    });
     const sinceId = this.#host.mesh.nextId();
-    const wanted = states.map(([, , pid, rooms]): ExportRequest[0][number] => [pid, rooms]);
+    const wanted = states.map(({ json, pid }): Wanted => [pid, json.rooms]);
     const adopt = (exported: Export | undefined): void => {
       if (exported === undefined) return;
       const [events, histories] = unpackArchive(exported.archive, now());
@@ -222,7 +221,7 @@ export class SessionHandover {
   }
 
   /** Takes the cut, and asks the old server for the events up to it. */
-  async #import(from: Peer, wanted: ExportRequest[0], offset: string | null): Promise<Export | undefined> {
+  async #import(from: Peer, wanted: Wanted[], offset: string | null): Promise<Export | undefined> {
     const { mesh } = this.#host;
     for (let attempt = 0; attempt < ATTEMPTS && from.status === "up"; attempt += 1) {
       const cut: Record<string, number> = { [mesh.self]: mesh.nextId() };
@@ -305,6 +304,13 @@ export class SessionHandover {
     );
     return toEventLists(lists, Math.max(LIST_EVENTS.min, LIST_EVENTS.total / wanted.length));
   }
+}
+
+const readLogin = ([auth, request]: PackedLogin): Login => ({ auth, request });
+
+function readState(state: SessionState) {
+  const [namespace, sid, pid, rooms, data, ttlMs, copy, joinedAtMs, parent = -1, connection] = state;
+  return { namespace, sid, pid, parent, connection, json: { rooms, data }, ttlMs, copy, joinedAtMs };
 }
 
 /** Returns the reason if another server would not get the value as it is. */

@@ -6,10 +6,11 @@ import { AwaitedJoins } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";
 import { encodableFields, encode } from "./codec.ts";
 import { EVERYBODY, LOCAL } from "./journal.ts";
-import { now, type Operation, type Peer } from "./mesh.ts";
+import { now, type Peer } from "./mesh.ts";
+import type { Flags, Operation, Room, RoomCounts, Target } from "./operations.ts";
 import type { Settings } from "./options.ts";
 import { SessionRecovery } from "./recovery.ts";
-import { count, type Flags, type Room, type RoomCounts, Router, type Target } from "./router.ts";
+import { count, Router } from "./router.ts";
 import type { RecoveryHost, Session } from "./session.ts";
 import { SOCKET_ID } from "./traffic.ts";
 
@@ -98,7 +99,8 @@ export class Hub extends Router implements RecoveryHost {
 
   /** Sends an event to the sockets of a namespace, which need not exist on this server. */
   broadcast(namespace: string, { data }: Packet, options: BroadcastOptions): void {
-    const [target, flags] = [targetOf(namespace, options), flagsOf(options)];
+    const target = targetOf(namespace, options);
+    const flags = flagsOf(options);
     const isLocal = options.flags?.local === true;
     const [id, line] = this.emit(target, flags, data, isLocal);
     const feeds = isLocal && !flags.volatile ? this.recovery?.feeds : undefined;
@@ -118,12 +120,12 @@ export class Hub extends Router implements RecoveryHost {
     skipped = flags.volatile ? undefined : this.recovery?.deferred.withhold(sender, target),
   ): void {
     const offset = flags.volatile ? undefined : this.recovery?.record(target, sender, seq, line, skipped);
-    for (const adapter of this.adapters.get(target[0]) ?? []) {
+    for (const adapter of this.adapters.get(target.namespace) ?? []) {
       // Socket.IO encodes a packet even if nobody gets it.
       if (
-        target[1].length === 0
+        target.rooms.length === 0
           ? adapter.sids.size === 0
-          : !target[1].some((room) => adapter.rooms.has(room as string))
+          : !target.rooms.some((room) => adapter.rooms.has(room as string))
       )
         continue;
       const packet = { type: EVENT, data: offset === undefined ? data : [...data, offset] };
@@ -178,7 +180,7 @@ export class Hub extends Router implements RecoveryHost {
     caller?: Session,
   ): void {
     this.recovery?.command(kind, target, argument, caller);
-    for (const adapter of this.adapters.get(target[0]) ?? []) {
+    for (const adapter of this.adapters.get(target.namespace) ?? []) {
       if (kind === "disconnect")
         local.disconnectSockets.call(adapter, optionsOf(target), argument as boolean);
       else
@@ -267,28 +269,32 @@ export class Hub extends Router implements RecoveryHost {
   }
 
   override onOperation(peer: Peer, operation: Operation, line: string): void {
-    const [kind, id, first, second, third] = operation;
-    const target = first as Target;
+    const { id, kind } = operation;
+    if (kind === "emit") this.deliver(operation, operation.flags, operation.data, peer.pid, id, line);
+    else if (kind === "emitWithAck") this.#collectAcks(peer, id, operation, operation.flags, operation.data);
+    else this.#serve(peer, operation, line);
+  }
+
+  #serve(peer: Peer, operation: Operation, line: string): void {
+    const { id, kind } = operation;
     const reply = (value: unknown): void => this.mesh.reply(peer, id, value);
-    if (kind === "emit") this.deliver(target, second as Flags, third as unknown[], peer.pid, id, line);
-    else if (kind === "emitWithAck") this.#collectAcks(peer, id, target, second as Flags, third as unknown[]);
-    else if (kind === "fetch") this.#replyWithSockets(target, reply).catch(this.settings.onError);
+    if (kind === "fetch") this.#replyWithSockets(operation.target, reply).catch(this.settings.onError);
     else if (kind === "serverEmit") {
-      const [adapter] = [...(this.adapters.get(first as string) ?? [])].reverse();
+      const [adapter] = [...(this.adapters.get(operation.namespace) ?? [])].reverse();
       if (adapter === undefined && id > 0) reply([]);
       const ack = id > 0 ? [(...values: unknown[]) => this.guard(() => reply([values.slice(0, 1)]))] : [];
-      adapter?.nsp._onServerSideEmit([...(second as unknown[]), ...ack]);
+      adapter?.nsp._onServerSideEmit([...operation.args, ...ack]);
     } else if (kind === "join" || kind === "leave" || kind === "disconnect") {
-      const apply = (): void => this.guard(() => this.apply(kind, target, second as Room[]));
+      const apply = (): void => this.guard(() => this.apply(kind, operation.target, operation.argument));
       if (this.recovery === undefined) apply();
-      else this.recovery.deferred.command(peer.pid, target, apply);
+      else this.recovery.deferred.command(peer.pid, operation.target, apply);
       this.beforeFlush();
-      if (kind === "join") this.mesh.send(peer, encode(["joined", 0, second]));
+      if (kind === "join") this.mesh.send(peer, encode(["joined", 0, operation.argument]));
     } else if (kind === "earlier")
-      this.recovery?.deferred.addUnknown(peer, (first as number) + peer.link.peerToLocalMs);
+      this.recovery?.deferred.addUnknown(peer, operation.startedAtMs + peer.link.peerToLocalMs);
     else if (kind === "withheld")
       // The session may have come in the same frame, and is adopted in a microtask.
-      systemClock().endOfTurn(() => this.recovery?.deferred.markWithheld(second as string, target));
+      systemClock().endOfTurn(() => this.recovery?.deferred.markWithheld(operation.sender, operation.target));
     else if (kind === "release" || kind === "export" || kind === "adopt")
       Promise.resolve(this.recovery?.handover.answer(peer, operation))
         .then(reply)
@@ -361,7 +367,7 @@ export class Hub extends Router implements RecoveryHost {
 
   #collectAcks(peer: Peer, id: number, target: Target, flags: Flags, data: unknown[]): void {
     const asked = Array.from(
-      this.adapters.get(target[0]) ?? [],
+      this.adapters.get(target.namespace) ?? [],
       (adapter) => [adapter, { type: EVENT, data } as Packet] as const,
     );
     // Starts at 1, so that the reply waits until all adapters have counted.
@@ -387,7 +393,7 @@ export class Hub extends Router implements RecoveryHost {
   }
 
   async #replyWithSockets(target: Target, reply: (sockets: unknown[]) => void): Promise<void> {
-    const found = Array.from(this.adapters.get(target[0]) ?? [], (adapter) =>
+    const found = Array.from(this.adapters.get(target.namespace) ?? [], (adapter) =>
       local.fetchSockets.call(adapter, optionsOf(target)),
     );
     const sockets = (await Promise.all(found)).flat();
@@ -421,7 +427,7 @@ export class Hub extends Router implements RecoveryHost {
 }
 
 export function targetOf(namespace: string, { except, rooms }: BroadcastOptions): Target {
-  return [namespace, [...rooms], except ? [...except] : []];
+  return { namespace, rooms: [...rooms], except: except ? [...except] : [] };
 }
 
 export function flagsOf({ flags }: BroadcastOptions): Flags {
@@ -449,7 +455,7 @@ function durationOf(value: unknown, defaultMs: number): number {
   return Number.isNaN(ms) ? defaultMs : Math.min(ms, Number.MAX_SAFE_INTEGER);
 }
 
-function optionsOf([, rooms, except]: Target, flags: Flags = {}): BroadcastOptions {
+function optionsOf({ except, rooms }: Target, flags: Flags = {}): BroadcastOptions {
   return {
     rooms: new Set(rooms),
     // The `broadcast` for uWebSockets.js needs it even if it is empty.

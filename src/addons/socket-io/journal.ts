@@ -2,7 +2,8 @@ import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { lowerBound } from "../../kernel/collections/lower-bound.ts";
 import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
-import { type Room, sizeOf, type Target } from "./router.ts";
+import type { Room, Target } from "./operations.ts";
+import { sizeOf } from "./router.ts";
 
 /** The key of the events to a whole namespace. Not `undefined` or `null`, which Socket.IO takes as the names of rooms. */
 export const EVERYBODY = Symbol("everybody");
@@ -83,8 +84,10 @@ export class Journal<Session extends Member> {
 
   /** The sessions that the target selects. */
   select(target: Target): Session[] {
-    const members = new Set(keysOf(target).flatMap((room) => [...(this.members(target[0], room) ?? [])]));
-    return [...members].filter(({ rooms }) => !target[2].some((room) => rooms.has(room)));
+    const members = new Set(
+      keysOf(target).flatMap((room) => [...(this.members(target.namespace, room) ?? [])]),
+    );
+    return [...members].filter(({ rooms }) => !target.except.some((room) => rooms.has(room)));
   }
 
   join(session: Session, room: Key, atMs: number): void {
@@ -117,10 +120,12 @@ export class Journal<Session extends Member> {
     { atMs, line, sender, seq }: Pick<Entry, "sender" | "seq" | "line" | "atMs">,
     skipped?: ReadonlySet<string>,
   ): string | undefined {
-    const known = this.#namespaces.get(target[0]);
+    const known = this.#namespaces.get(target.namespace);
     const logs = keysOf(target).flatMap((room) => known?.get(room) ?? []);
     if (logs.length === 0) return undefined;
-    const sids = target[2].flatMap((room) => Array.from(known?.get(room)?.members ?? [], ({ sid }) => sid));
+    const sids = target.except.flatMap((room) =>
+      Array.from(known?.get(room)?.members ?? [], ({ sid }) => sid),
+    );
     const excluded = sids.length > 0 ? new Set([...sids, ...(skipped ?? [])]) : skipped;
     const position = ++this.position;
     const offset = this.#tag + position.toString(36);
@@ -202,7 +207,7 @@ export class Journal<Session extends Member> {
   }
 }
 
-export const keysOf = ([, rooms]: Target): readonly Key[] => (rooms.length === 0 ? [EVERYBODY] : rooms);
+export const keysOf = ({ rooms }: Target): readonly Key[] => (rooms.length === 0 ? [EVERYBODY] : rooms);
 
 export const bytesOf = ({ excluded, line = "" }: Entry): number => sizeOf(line) + 32 * (excluded?.size ?? 0);
 

@@ -7,13 +7,13 @@ import { withStore } from "../../kernel/user-code.ts";
 import { copyString } from "../../kernel/validation/text.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { ConnectAttempts, type Login } from "./attempts.ts";
-import { decode, encodableFields, encode } from "./codec.ts";
+import { encodableFields, encode } from "./codec.ts";
 import { DeferredSenders } from "./deferred.ts";
 import { LocalFeeds } from "./feeds.ts";
 import { copyOf, SessionHandover } from "./handover.ts";
 import { EVERYBODY, Journal, type Key } from "./journal.ts";
-import { now, type Operation, REQUEST_MS } from "./mesh.ts";
-import type { Room, Target } from "./router.ts";
+import { now, REQUEST_MS } from "./mesh.ts";
+import { type Emit, type Room, readOperation, type Target } from "./operations.ts";
 import {
   type Identity,
   type RecoveryHost,
@@ -245,7 +245,7 @@ export class SessionRecovery implements SessionTable {
     this.#removeAbsent(session);
     Object.assign(session, { state: "connected", data: undefined });
     session.resuming?.end();
-    return missed.map((entry) => [...(decode<Operation>(entry.line ?? "")[4] as unknown[]), entry.offset]);
+    return missed.map((entry) => [...(readOperation(entry.line ?? "") as Emit).data, entry.offset]);
   }
 
   /** Returns the session if it is parked here, or can be. */
@@ -266,10 +266,10 @@ export class SessionRecovery implements SessionTable {
     const previous = this.byPid.get(pid);
     const socket = previous && this.#host.socketOf(previous);
     const own = socket && this.attempts.logins.get(socket);
-    const differs = (part: 0 | 1): boolean => login != null && own !== undefined && own[part] !== login[part];
-    if (differs(0)) return undefined;
+    const differs = (part: keyof Login): boolean => !!login && !!own && own[part] !== login[part];
+    if (differs("auth")) return undefined;
     // Load balancers change cookies all the time, so these only make the client wait.
-    if (differs(1)) await new Promise<void>((resolve) => systemClock().after(DISCONNECT_MS, resolve));
+    if (differs("request")) await new Promise<void>((resolve) => systemClock().after(DISCONNECT_MS, resolve));
     const session = this.byPid.get(pid);
     if (session?.namespace !== namespace) return undefined;
     if (session.state === "connected") this.#host.closeSocket(session, isReturningHere);

@@ -4,18 +4,27 @@ import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { exposeGauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { addClientSource } from "../web/room-traffic.ts";
-import { decode, encode } from "./codec.ts";
+import { encode } from "./codec.ts";
 import {
   isCurrent,
   Mesh,
   type MeshOwner,
   now,
-  type Operation,
   type Peer,
   REQUEST_MS,
   type Request,
   type Role,
 } from "./mesh.ts";
+import {
+  type Flags,
+  type Operation,
+  packTarget,
+  type Room,
+  type RoomCount,
+  type RoomCounts,
+  type Target,
+  targetIn,
+} from "./operations.ts";
 import type { Settings } from "./options.ts";
 import { SocketTraffic } from "./traffic.ts";
 
@@ -30,22 +39,6 @@ export const STALLED_MS = 500;
 
 const CLOSED =
   "An emit did not reach other servers, because the Socket.IO server, the emitter or their node has closed.";
-
-/** Socket.IO's types say string, but any value works. Only strings and numbers are announced. */
-export type Room = string | number;
-/** Socket counts by room; `null` stands for the namespace itself. A count of 0 keeps a room routed, and -1 removes it. A snapshot also says since when the server has had each room. */
-export type RoomCounts = readonly (readonly [
-  namespace: string,
-  rooms: readonly (readonly [Room | null, sockets: number, sinceMs?: number])[],
-])[];
-
-/** The recipients of an operation. No rooms means every socket of the namespace. */
-export type Target = readonly [namespace: string, rooms: readonly Room[], except: readonly Room[]];
-export type Flags = {
-  readonly volatile?: boolean | undefined;
-  readonly compress?: boolean | undefined;
-  readonly timeout?: number | undefined;
-};
 
 /** The kept emits and commands of a sender, with the id under which each went to the servers in question, and the last one not kept. */
 export interface RecentOperations {
@@ -92,7 +85,7 @@ export class Router implements MeshOwner {
   readonly #announced = new Map<number, { readonly peers: Set<Peer>; readonly done: Promise<unknown> }>();
   /** The emits of this tick, since its last command. */
   readonly #fresh: SentEmit[] = [];
-  readonly #encodeEvent: (operation: Operation) => string;
+  readonly #encodeEvent: (operation: readonly unknown[]) => string;
 
   constructor(node: ClusterNode, settings: Settings, role: Role) {
     this.settings = settings;
@@ -115,8 +108,8 @@ export class Router implements MeshOwner {
     isLocal = false,
   ): readonly [id: number, line: string] {
     const id = this.mesh.nextId();
-    const line = this.#encodeEvent(["emit", id, target, flags, data]);
-    this.#traffic.count(target[0], target[1]);
+    const line = this.#encodeEvent(["emit", id, packTarget(target), flags, data]);
+    this.#traffic.count(target.namespace, target.rooms);
     if (isLocal) return [id, line];
     const peers = this.route(target);
     this.#send(id, line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
@@ -131,8 +124,8 @@ export class Router implements MeshOwner {
     onAck: (value: unknown) => void,
   ): Request {
     const id = this.mesh.nextId();
-    const line = this.#encodeEvent(["emitWithAck", id, target, flags, data]);
-    this.#traffic.count(target[0], target[1]);
+    const line = this.#encodeEvent(["emitWithAck", id, packTarget(target), flags, data]);
+    this.#traffic.count(target.namespace, target.rooms);
     const [peers, timeoutMs] = [this.#routeRequest(target), flags.timeout ?? 0];
     // A socket that has just joined on another server gets the event late. The request is held so that its answer counts.
     const others = this.mesh.liveServers().filter((peer) => !peers.includes(peer));
@@ -153,7 +146,7 @@ export class Router implements MeshOwner {
     for (const sent of this.#fresh.splice(0))
       for (const peer of this.mesh.liveServers()) this.#forward(sent, peer);
     const id = this.mesh.nextId();
-    const line = encode([kind, id, target, argument]);
+    const line = encode([kind, id, packTarget(target), argument]);
     const peers = this.mesh.servers();
     // Other rooms, such as objects, would not match the answer, and are routed to all servers anyway.
     const joined =
@@ -167,7 +160,7 @@ export class Router implements MeshOwner {
   /** @throws Error after the timeout */
   async fetchSockets(target: Target, timeoutMs = REQUEST_MS): Promise<unknown[]> {
     const id = this.mesh.nextId();
-    const line = encode(["fetch", id, target]);
+    const line = encode(["fetch", id, packTarget(target)]);
     const request = this.mesh.open(this.#routeRequest(target), timeoutMs, id);
     this.#keep(id, line, [...request.waiting], request);
     const replies = [...(await request.done).replies.values()];
@@ -240,7 +233,7 @@ export class Router implements MeshOwner {
     return servers.flatMap((peer) => this.#roomsOf(peer).namespaces?.get(namespace) ?? []);
   }
 
-  route([namespace, rooms]: Target): Peer[] {
+  route({ namespace, rooms }: Target): Peer[] {
     return this.mesh.servers().filter((peer) => {
       const { joining, namespaces } = this.#roomsOf(peer);
       const known = namespaces?.get(namespace);
@@ -296,21 +289,22 @@ export class Router implements MeshOwner {
     if (this.#sent.length + this.#dropped.id > 0) this.mesh.send(peer, `["earlier",0,${this.startedAtMs}]`);
   }
 
-  onOperation(peer: Peer, [kind, id, first, second]: Operation, _line: string): void {
+  onOperation(peer: Peer, operation: Operation, _line: string): void {
+    const { id, kind } = operation;
     const remote = this.#roomsOf(peer);
-    if (kind === "recent") this.mesh.reply(peer, id, this.recent(first as Record<string, number>));
-    if (kind === "joined") count(remote.joining, first as Room[], -1);
+    if (kind === "recent") this.mesh.reply(peer, id, this.recent(operation.seenIds));
+    if (kind === "joined") count(remote.joining, operation.rooms, -1);
     if (kind !== "snapshot" && kind !== "rooms") return;
     // The peer has discarded its queue, and perhaps answers with it.
     if (kind === "snapshot" && remote.namespaces !== undefined) remote.joining.clear();
     if (kind === "snapshot" || remote.namespaces === undefined) remote.namespaces = new Map();
-    for (const [namespace, changes] of second as RoomCounts) {
+    for (const [namespace, changes] of operation.counts) {
       const known = remote.namespaces.get(namespace) ?? new Map<Room | null, number>();
       for (const [room, sockets] of changes) sockets < 0 ? known.delete(room) : known.set(room, sockets);
       if (known.size === 0) remote.namespaces.delete(namespace);
       else remote.namespaces.set(namespace, known);
     }
-    this.#forwardLate(peer, first as number, second as RoomCounts);
+    this.#forwardLate(peer, operation.changedAtMs, operation.counts);
   }
 
   /** The drain has its own deadline. */
@@ -361,15 +355,15 @@ export class Router implements MeshOwner {
     const { peerToLocalMs } = peer.link;
     const first = this.#sent.findLastIndex(({ atMs }) => atMs < changedAtMs + peerToLocalMs) + 1;
     if (first === this.#sent.length) return;
-    const timesOf = (rooms: RoomCounts[number][1]): Map<Room | null, number> =>
+    const timesOf = (rooms: readonly RoomCount[]): Map<Room | null, number> =>
       new Map(
         rooms.map(([room, sockets, sinceMs = changedAtMs]) => [room, sockets < 0 ? Infinity : sinceMs]),
       );
     const joined = new Map(changes.map(([namespace, rooms]) => [namespace, timesOf(rooms)]));
     for (const sent of this.#sent.slice(first)) {
       if (sent.target === null || wasSentTo(sent, peer)) continue;
-      sent.target ??= decode<Operation>(sent.line)[2] as Target;
-      const [namespace, rooms] = sent.target;
+      sent.target ??= targetIn(sent.line);
+      const { namespace, rooms } = sent.target;
       const had = (room: Room | null): boolean =>
         (joined.get(namespace)?.get(room) ?? Infinity) + peerToLocalMs <= sent.atMs;
       const isRouted = (room: Room): boolean =>
@@ -399,7 +393,7 @@ export class Router implements MeshOwner {
 
   /** A room without known members may have just been joined anywhere. */
   #routeRequest(target: Target): Peer[] {
-    const isKnown = target[1].every((room) => this.socketCount(target[0], room) > 0);
+    const isKnown = target.rooms.every((room) => this.socketCount(target.namespace, room) > 0);
     return isKnown ? this.route(target).filter(({ status }) => status === "up") : this.mesh.liveServers();
   }
 

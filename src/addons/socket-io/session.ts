@@ -1,7 +1,8 @@
 import type { Login } from "./attempts.ts";
 import type { LocalFeeds } from "./feeds.ts";
 import { EVERYBODY, type Journal, type Member } from "./journal.ts";
-import type { Flags, Room, Router, Target } from "./router.ts";
+import type { Flags, Room, Target } from "./operations.ts";
+import type { Router } from "./router.ts";
 
 /** Why a client did not recover. `docs/socket-io.md` explains each reason. */
 export type RefusalReason =

@@ -1,8 +1,10 @@
 import { expect, test } from "vitest";
 import { LocalFeeds } from "../../../../src/addons/socket-io/feeds.ts";
 import { EVERYBODY, type Member } from "../../../../src/addons/socket-io/journal.ts";
+
 import { hashNumber } from "../../../../src/kernel/hash.ts";
 
+const EVERY_SOCKET = { namespace: "/", rooms: [], except: [] };
 const MOVE_AT_MS = 32_003;
 const END_MS = 60_000;
 const rooms: Member["rooms"] = new Map([[EVERYBODY, { position: 0, atMs: -Infinity }]]);
@@ -33,7 +35,7 @@ function received(
   const [old, next] = [new LocalFeeds(Infinity, declared, sids), new LocalFeeds(Infinity, declared, sids)];
   const emit = (feeds: LocalFeeds, index: number, atMs: number) =>
     feeds.record(
-      ["/", [], []],
+      EVERY_SOCKET,
       "item",
       index + 1,
       `["emit",${index + 1},${payloadOf(index, feeds === old)}]`,
@@ -78,9 +80,9 @@ test("an undeclared emit arrives although it equals one of the former server", (
 
 test("a server ignores the feeds that only the former server declares", () => {
   const [old, next] = [new LocalFeeds(Infinity, ["item"], sids), new LocalFeeds(Infinity, [], sids)];
-  old.record(["/", [], []], "item", 1, "line", 0);
+  old.record(EVERY_SOCKET, "item", 1, "line", 0);
   expect(next.aligner(old.tailsOf([session], 0), 0, 0, 0)(session, 0)).toEqual({ lastId: 0, missed: [] });
-  expect(next.record(["/", [], []], "item", 1, "line", 0)).toBeUndefined();
+  expect(next.record(EVERY_SOCKET, "item", 1, "line", 0)).toBeUndefined();
 });
 
 /** Moves a client among three servers that emit a declared feed in random bursts. Returns how many moves succeeded. */
@@ -100,7 +102,7 @@ function checkRandomMoves(seed: number): number {
   const emit = (server: Server, count: number): number[] =>
     Array.from({ length: count }, () => server.next++).filter((index) => {
       const line = `["emit",${index + 1},${payloadOf(index)}]`;
-      return !server.feeds.record(["/", [], []], "item", index + 1, line, nowMs)?.has(session.sid);
+      return !server.feeds.record(EVERY_SOCKET, "item", index + 1, line, nowMs)?.has(session.sid);
     });
   got.push(...emit(home, 1));
   for (let round = 0; round < 6; round += 1) {
@@ -138,7 +140,7 @@ test.for([1, Infinity])(
   "a declared feed on one server prevents moves until it is quiet: %d bytes",
   (bytes) => {
     const [one, other] = [new LocalFeeds(bytes, ["item"], sids), new LocalFeeds(bytes, ["item"], sids)];
-    one.record(["/", [], []], "item", 1, "line", 0);
+    one.record(EVERY_SOCKET, "item", 1, "line", 0);
     for (const nowMs of [59_000, 60_000]) {
       one.evict(nowMs);
       for (const [from, to] of [
@@ -155,7 +157,7 @@ test.for([1, Infinity])(
 test("recent io.local emits stay within their byte limit", () => {
   const feeds = new LocalFeeds(10_000, ["item"], sids);
   for (let id = 1; id < 100; id += 1) {
-    feeds.record(["/", [id], []], "item", id, "x".repeat(id === 50 ? 20_000 : 100), id);
+    feeds.record({ ...EVERY_SOCKET, rooms: [id] }, "item", id, "x".repeat(id === 50 ? 20_000 : 100), id);
     expect(feeds.bytes).toBeLessThanOrEqual(10_000);
   }
   expect(feeds.bytes).toBeGreaterThan(0);

@@ -16,7 +16,11 @@ function setUp() {
   const journal = new Journal<Member>("here");
   let seq = 0;
   const emit = (line: string, rooms: string[], except: string[] = [], skipped?: Set<string>): string =>
-    journal.record(["/", rooms, except], { sender: "sender", seq: ++seq, line, atMs: seq }, skipped) ?? "";
+    journal.record(
+      { namespace: "/", rooms, except },
+      { sender: "sender", seq: ++seq, line, atMs: seq },
+      skipped,
+    ) ?? "";
   const open = (sid: string, ...rooms: string[]) => {
     const session = memberOf(sid);
     for (const room of [EVERYBODY, sid, ...rooms] as const) journal.join(session, room, 0);

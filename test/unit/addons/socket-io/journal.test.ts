@@ -23,7 +23,8 @@ function setUp() {
   for (const room of [EVERYBODY, "a", "b"] as const) journal.join(session, room, 0);
   let seq = 0;
   const emit = (line: string, rooms: string[] = [], except: string[] = []): string =>
-    journal.record(["/", rooms, except], { sender: "sender", seq: ++seq, line, atMs: seq }) ?? "";
+    journal.record({ namespace: "/", rooms, except }, { sender: "sender", seq: ++seq, line, atMs: seq }) ??
+    "";
   const missed = (offset: string) => journal.missed(session, offset)?.map(({ line }) => line);
   const inherit = (line: string): void => {
     const [, [parts = []]] = unpackArchive(

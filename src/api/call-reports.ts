@@ -29,7 +29,7 @@ export interface Coverage {
   readonly maxBucketMs: number;
   /** The nodes whose calls are counted, each since its start. */
   readonly counted: readonly NodeId[];
-  /** Nodes of an earlier version, which do not know the request. */
+  /** Nodes that do not know the request. 0.1.0 knows none, and 0.2.0 none about services. */
   readonly unavailable: readonly NodeId[];
   readonly silent: readonly NodeId[];
 }

@@ -51,7 +51,7 @@ export class ReportCollector<R> {
     entry.isPending = true;
     try {
       const report = await this.#ask(node);
-      // A node that is still starting answers like one of an earlier version.
+      // A node that is still starting answers like one whose release lacks the request, such as 0.1.0.
       const withoutReport = entry.hasReplied ? "unavailable" : "waiting";
       entry.status = report === undefined ? withoutReport : "counted";
       entry.hasReplied = true;

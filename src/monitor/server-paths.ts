@@ -117,7 +117,7 @@ export class ServerPaths {
 
   /**
    * Handles the reply to a ping, and returns when that ping was sent.
-   * @param pingedAtMs undefined from earlier releases, which do not echo the time
+   * @param pingedAtMs undefined from nodes up to 0.2.0, which do not echo the time
    */
   answered(peer: Peer, pingedAtMs: number | undefined): number | undefined {
     const path = this.#paths.get(peer.server);

@@ -90,7 +90,7 @@ export class Feed<Op> implements Fetchable {
   /** Requests the existing entries of an owner that has come up or returned. */
   begin(nowMs: number): void {
     this.#fetch = { wantsSnapshot: false, target: 0, answers: 0 };
-    // A released node, whose round trip is unknown, replies with a full batch instead of a small first chunk.
+    // A node up to 0.2.0, whose round trip is unknown, replies with a full batch instead of a small first chunk.
     this.#fetcher.request(this, this.#fetcher.roundTripMs(this.owner) === 0, nowMs);
   }
 
@@ -245,7 +245,7 @@ export class Feed<Op> implements Fetchable {
   }
 
   #continueSnapshot(arriving: IncomingSnapshot<Op>, nowMs: number): void {
-    // After a first chunk that came alone, the owner is not a released node and ignores requests for the older snapshot.
+    // After a first chunk that came alone, the owner is newer than 0.2.0 and ignores requests for the older snapshot.
     if (arriving.isRestart && arriving.next > 1) this.#fetcher.restarted(this, nowMs);
     else this.#fetcher.request(this, true, nowMs);
     arriving.isRestart = false;

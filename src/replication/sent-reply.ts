@@ -2,7 +2,7 @@ import { retryDelayMs } from "../kernel/time/retry-delay.ts";
 import { MAX_TRANSFER_DOUBLINGS, MESSAGE_TRANSFER_MS, SLOW_LINK_BYTES_PER_MS } from "./limits.ts";
 
 /**
- * Tells a request for lost data from one for data that is still on its way. Released nodes repeat their requests every 300 ms,
+ * Tells a request for lost data from one for data that is still on its way. Nodes up to 0.2.0 repeat their requests every 300 ms,
  * however slow the link is, so the sender cannot rely on the receiver's patience.
  */
 export class SentReply {

@@ -186,9 +186,9 @@ export interface RawFrame {
   readonly sequence: number;
   readonly stamp: string;
   readonly sender: string;
-  /** False for nodes of the first version, which cannot reassemble pieces. */
+  /** False for nodes of 0.1.0, which cannot reassemble pieces. */
   readonly takesPieces: boolean;
-  /** False for nodes of earlier versions, which send no acknowledgements. */
+  /** False for nodes of 0.1.0, which send no acknowledgements. */
   readonly acknowledges: boolean;
   readonly bytes: Uint8Array;
   readonly bodyStart: number;

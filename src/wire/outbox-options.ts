@@ -7,8 +7,8 @@ import type { FrameWriter } from "./frame.ts";
 import type { Subjects } from "./subjects.ts";
 
 /**
- * Why a message was dropped: no connection, a full queue, too large for the bus even in pieces, or too large for a node of the
- * first version, which cannot reassemble pieces.
+ * Why a message was dropped: no connection, a full queue, too large for the bus even in pieces, or too large for a node of
+ * 0.1.0, which cannot reassemble pieces.
  */
 type DropReason = "away" | "full" | "large" | "largeForOld";
 

@@ -25,7 +25,7 @@ interface ListNode {
 /** The FIFO queue of frames for one peer, and its window of unacknowledged bytes. */
 export class PeerQueue {
   readonly node: NodeId;
-  /** Undefined if the peer runs an earlier version, which sends no acknowledgements. */
+  /** Undefined if the peer runs 0.1.0, which sends no acknowledgements. */
   readonly window: SendWindow | undefined;
   bytes = 0;
   /** The last tick at which the first frame waited for this peer's window, not just for the bus. */

@@ -34,7 +34,7 @@ type ClientSource = () => RoomReport & {
   readonly errors?: number;
 };
 
-/** Makes a server part of its node's reports, until the signal aborts. A node from an older copy of this package has no reports. */
+/** Makes a server part of its node's reports, until the signal aborts. A node from a copy of this package before 0.3.0 has no reports. */
 export function addClientSource(node: object, signal: AbortSignal, source: ClientSource): void {
   const sources: Set<ClientSource> | undefined = Reflect.get(node, CLIENT_SOURCES);
   if (signal.aborted) return;

@@ -145,7 +145,7 @@ export class LogReader {
 
   /** True if the author of the last entry should write the next snapshot. All readers compute the same answer. */
   get isSnapshotDue(): boolean {
-    // Snapshot sooner if there is a hole: nodes of an earlier version cannot skip it, and wait until it is deleted.
+    // Snapshot sooner if there is a hole: nodes of 0.1.0 cannot skip it, and wait until it is deleted.
     const minEntries = this.#holeSnapshots > 0 ? ENTRIES_PER_URGENT_SNAPSHOT : ENTRIES_PER_SNAPSHOT;
     const every = Math.max(minEntries, 2 ** Math.ceil(Math.log2(2 * this.#replica.size + 1)));
     const bytes = Math.max(BYTES_PER_SNAPSHOT, 2 * this.#snapshotBytes);

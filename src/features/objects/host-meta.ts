@@ -29,28 +29,28 @@ export interface HostMeta {
    * servers, or if it awaits its store while another host can serve.
    */
   readonly isAble: boolean;
-  /** True if the host's definition has `together`. Missing for nodes of earlier versions. */
+  /** True if the host's definition has `together`. Missing in builds before 0.2.0. */
   readonly hasTogether?: boolean;
-  /** True if the host has ever owned a shard. Missing for nodes of earlier versions. */
+  /** True if the host has ever owned a shard. Missing in builds before 0.2.0. */
   readonly hasServed?: boolean;
-  /** The `version` of the host's definition. Missing for nodes of earlier versions, which have no requests about states. */
+  /** The `version` of the host's definition. Missing in builds before 0.2.0, which have no requests about states. */
   readonly stateVersion?: number;
-  /** Set until the host's store has answered it. Missing for nodes of earlier versions, which do not check. */
+  /** Set until the host's store has answered it. Missing for nodes of 0.2.0, which do not check. */
   readonly awaitsStore?: true;
   /** Set with `awaitsStore` if the store is one of Rollcall's own. A user's store may work although it fails the probe. */
   readonly isUnready?: true;
   /** Set on a few hosts of a type without a store: how many hosts this one has seen go with their states, and the last of them. */
   readonly losses?: number;
   readonly lastLoss?: Pid;
-  /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
+  /** Set once the host has begun to leave. Missing for nodes of 0.2.0. */
   readonly leaving?: LeaveStage;
-  /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
+  /** Set while a leaving host runs `onStop` hooks. Missing for nodes of 0.2.0. */
   readonly onStop?: OnStopStage;
   /** Set while a last host finishes one-way messages. Missing for nodes up to 0.5.0. */
   readonly sends?: SendsStage;
   /** How long a last host has for its drain in all. Missing for nodes up to 0.5.0. */
   readonly drainMs?: number;
-  /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
+  /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of 0.2.0. */
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
   readonly holdsSends?: true;

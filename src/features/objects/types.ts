@@ -218,7 +218,7 @@ export interface ObjectWatch<T> extends WatchIterator<Seen<T>> {
   readonly current: Seen<T>;
   /**
    * The version of the state that gave `current`, as `<epoch>.<seq>`. With a store, both parts are numbers, and later states have
-   * higher ones. Undefined before the first value, and while a node of an earlier release owns the object.
+   * higher ones. Undefined before the first value, and while a node built before 0.2.0 owns the object.
    */
   readonly version: string | undefined;
   /**

@@ -18,7 +18,7 @@ export interface CandidateStatus {
   readonly hands: boolean;
   /** The reason why the candidate's last start failed. */
   readonly failed: string | undefined;
-  /** The size of the state, if `hands` is true. Earlier versions do not set it. */
+  /** The size of the state, if `hands` is true. Version 0.2.0 does not set it. */
   readonly stateBytes?: number;
   /** The job's process, while it holds the name. Versions before 0.5.0 set neither this nor the fields below. */
   readonly pid?: Pid | undefined;

@@ -10,7 +10,7 @@ interface Successor {
   readonly hash: number;
   /** True if the peer has asked this node for a name. Only such peers' logs can contain names that this node granted. */
   readonly hasClaimed: boolean;
-  /** False for released versions that would ignore a digest. */
+  /** False for nodes up to 0.2.0, which would ignore a digest. */
   readonly readsDigests: boolean;
 }
 

@@ -8,7 +8,7 @@ export function stripBomAndNewline(text: string): string {
 
 /**
  * Returns the secrets and their equivalent variants, with and without a byte order mark and a line break. The originals come
- * first, unchanged: one of them is used for signing, and nodes of earlier versions accept no other variant.
+ * first, unchanged: one of them is used for signing, and nodes of 0.1.0 accept no other variant.
  */
 export function secretVariants(secrets: readonly string[]): readonly string[] {
   const others = secrets

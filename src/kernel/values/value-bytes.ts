@@ -2,7 +2,7 @@
 import { Buffer } from "node:buffer";
 import { plainView, readLength } from "./msgpack.ts";
 
-// MessagePack has one type for bytes, and earlier releases refuse extensions. So a `Buffer` is marked in ways that they read as a
+// MessagePack has one type for bytes, and nodes up to 0.2.0 refuse extensions. So a `Buffer` is marked in ways that they read as a
 // Uint8Array. In a tree, its header is one size wider than its length needs. From 64 KiB on there is no wider header, and the
 // value becomes a graph, whose node for a `Buffer` has one more field.
 

@@ -82,7 +82,7 @@ export function checkLiveRoute(type: AnyObjectType, read: string, calls: readonl
 export class LiveObjects {
   readonly #parts: FeedParts;
   readonly #queue: SendQueue;
-  /** When the connections of older clients left each value. */
+  /** When the connections of clients of 0.2.0, or of Phoenix, left each value. */
   readonly #leftAtMs = new WeakMap<FeedConnection, Map<string, number>>();
   /** The failed calls of each join that no successful call has saved yet. A renewal may replace the join's subscription. */
   readonly #failed = new WeakMap<LiveSubscriber, CallSequence["failed"]>();

@@ -8,7 +8,7 @@ import type { SendQueue, WaitingValue } from "./send-queue.ts";
 
 /** Room for the rest of a frame: references, topic, event and version. */
 const FRAME_OVERHEAD_BYTES = 2_048;
-/** The version of values from a host of an earlier release. Clients cannot order it, and so accept it. */
+/** The version of values from a host built before 0.2.0. Clients cannot order it, and so accept it. */
 const NO_VERSION = "none.0";
 
 export interface LiveSubscriber extends Subscriber {

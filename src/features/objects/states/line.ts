@@ -115,7 +115,7 @@ function fieldsOf(line: Buffer): ReadonlyMap<string, number> {
 }
 
 function checkType(type: unknown, target: ImportTarget): void {
-  // Earlier releases wrote no type, and `jq '{key, type, state}'` makes a missing one null.
+  // 0.2.0 wrote no type, and `jq '{key, type, state}'` makes a missing one null.
   if (type === undefined || type === null) return;
   if (typeof type !== "string") throw new Error("type must be a string.");
   if (type !== target.type && !target.anyType)

@@ -37,7 +37,7 @@ export function chunkBytesOf({ message }: Pick<NodeCore, "message">): number {
   return Math.min(CHUNK_BYTES, message.bytes);
 }
 
-/** Returns the `version` of a host's definition. Undefined for a host of an earlier release, which has no requests about states. */
+/** Returns the `version` of a host's definition. Undefined for a host built before 0.2.0, which has no requests about states. */
 export function stateVersionOf({ meta }: HostView): number | undefined {
   const { stateVersion } = looseFields<"stateVersion">(meta);
   return typeof stateVersion === "number" ? stateVersion : undefined;

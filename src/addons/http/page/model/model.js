@@ -54,7 +54,7 @@ export class Model {
   #internalMembers = new Map();
   /**
    * The running strict singletons, by name. Their groups also name the holders that the listing lacks, such as nodes of
-   * earlier versions.
+   * 0.3.0 or earlier.
    *
    * @type {Map<string, StrictRow>}
    */

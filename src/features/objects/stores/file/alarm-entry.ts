@@ -2,7 +2,7 @@ import type { Mark } from "./mark.ts";
 
 /**
  * An empty file which shows that an object may have an alarm. It is named `<object>,<turn>,<seq>` after the save that was about
- * to set the alarm, so a cleanup can never remove the entry of a later save. Entries of earlier versions, named only `<object>`,
+ * to set the alarm, so a cleanup can never remove the entry of a later save. Entries from before 0.2.0, named only `<object>`,
  * are never removed.
  */
 interface AlarmEntry {

@@ -22,10 +22,11 @@ const QUEUE_SHARE = 0.5;
 export class SendWindow {
   readonly #settings: WindowSettings;
   #size: number;
+  /** The three positions never decrease, and neither of the other two exceeds `#sent`. */
   #sent: number;
   #requestedUpTo: number;
   #confirmed: number;
-  /** Unanswered requests for confirmation, oldest first. */
+  /** Unanswered requests for confirmation, by rising position up to `#requestedUpTo`. */
   #requests: { readonly position: number; readonly atMs: number }[] = [];
   /** Bytes confirmed since the last `resize`. */
   #progress = 0;

@@ -235,8 +235,10 @@ function newStream(epoch: number) {
     isKnown: false,
     round: 0,
     acked: 0,
+    /** At most `chunks.length`. A resend sets it back to 0. */
     sent: 0,
     chunks: [] as string[],
+    /** The size of all `chunks`, sent or not. A chunk is added only while this is below `WINDOW_BYTES`. */
     inFlightBytes: 0,
     progressAtMs: 0,
     lines,

@@ -21,16 +21,6 @@ export const ALLOWED: readonly Allowance[] = [
     "a secret seed for hashes, which no result depends on",
   ),
   ...allow(
-    "src/runtime/types.ts",
-    ["any"],
-    "the answer of a handler: with unknown, handlers that use their own process do not compile",
-  ),
-  ...allow(
-    "src/features/objects/types.ts",
-    ["any"],
-    "the calls of any type of objects: with unknown, what callers give them does not fit",
-  ),
-  ...allow(
     "src/testing/flush-microtasks.ts",
     ["node:timers", "setImmediate"],
     "waits for promises with a real immediate",

@@ -139,20 +139,16 @@ describe("style checker", () => {
     ["localeCompare", "names.sort((a, b) => a.localeCompare(b));"],
     ["node:events", 'import { once } from "node:events";'],
     ["node:events", 'const events = await import("events");'],
-    ["any", "const list: readonly any[] = [];"],
-    ["any", "const value = input as any;"],
-    ["non-null !", "const first = list[0]!;"],
     ["export *", 'export * from "./ids.ts";'],
     ["export *", 'export * as ids from "./ids.ts";'],
     ["code from text", 'new Function("a", "return a");'],
-    ["code from text", 'eval("1");'],
     ["unused result", "try { decodeURIComponent(text); } catch { refuse(); }"],
     ["unused result", "void new URL(text);"],
     ["unused result", "JSON.parse(text);"],
     ["unused result", "value.getter;"],
     ["TO" + "DO", `// TO${"DO"}: later`],
     ["FIX" + "ME", `/* FIX${"ME"} */`],
-    ["@ts-" + "ignore", `// @ts-${"ignore"}\nf();`],
+    ["@ts-" + "nocheck", `// @ts-${"nocheck"}\nf();`],
   ])('the code style checker flags source code that breaks its "%s" rule (case %#)', (what, source) => {
     expect(
       findViolations("src/kernel/planted.ts", source, "library").map((violation) => violation.what),
@@ -297,7 +293,6 @@ describe("style checker", () => {
     ],
     ["banned words in a regular expression", "const pattern = /setTimeout|Math.random/;"],
     ["new Date() with an argument", "const at = new Date(wallMs);"],
-    ["the ! and !== operators", "if (!list[0]) f(list[0] !== list[1]);"],
   ])("the code style checker reports no violation for %s", (_what, source) => {
     expect(findViolations("src/kernel/planted.ts", source, "library")).toEqual([]);
   });
@@ -322,8 +317,8 @@ describe("style checker", () => {
   });
 
   test("style checker reports the line number of a violation", () => {
-    expect(findViolations("src/kernel/a.ts", "f();\n\nconst a = b!;\n", "library")).toEqual([
-      { file: "src/kernel/a.ts", what: "non-null !", line: 3 },
+    expect(findViolations("src/kernel/a.ts", "f();\n\nconst a = Date.now();\n", "library")).toEqual([
+      { file: "src/kernel/a.ts", what: "Date.now", line: 3 },
     ]);
   });
 

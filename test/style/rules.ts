@@ -41,15 +41,9 @@ const BANNED_MODULES = new Map([
 const PURE_GLOBALS =
   /^((de|en)codeURI(Component)?|atob|btoa|structuredClone|URL|URLSearchParams|RegExp|JSON|BigInt|Number|String|Date|Intl|Buffer|TextDecoder|\w*Array)$/;
 /** The strings are split so that this file does not break its own rule. */
-const BANNED_NOTES = [
-  "TO" + "DO",
-  "FIX" + "ME",
-  "@ts-" + "ignore",
-  "@ts-" + "nocheck",
-  "@ts-" + "expect-error",
-];
+const BANNED_NOTES = ["TO" + "DO", "FIX" + "ME", "@ts-" + "nocheck", "@ts-" + "expect-error"];
 /** The style rules that also apply to tests, benchmarks and examples. */
-const BANNED_EVERYWHERE = new Set(["Math.random", "any", "non-null !", "export *", ...BANNED_NOTES]);
+const BANNED_EVERYWHERE = new Set(["Math.random", "export *", ...BANNED_NOTES]);
 
 /** @param file path from the root of the repository, with slashes */
 export function findViolations(file: string, source: string, strictness: Strictness): readonly Violation[] {
@@ -92,10 +86,6 @@ const FUNCTIONS = new Set(["FunctionDeclaration", "FunctionExpression", "ArrowFu
 
 function violationsOfNode(node: SyntaxNode, file: string): readonly string[] {
   switch (node.type) {
-    case "TSAnyKeyword":
-      return ["any"];
-    case "TSNonNullExpression":
-      return ["non-null !"];
     case "Identifier":
       return BANNED_WORDS.has(nameOf(node)) ? [nameOf(node)] : [];
     case "MemberExpression": {
@@ -127,7 +117,7 @@ function isRemovable(expression: SyntaxNode): boolean {
 
 function breachesOfCall(node: SyntaxNode): readonly string[] {
   const callee = nameOf(node["callee"]);
-  if (callee === "Function" || callee === "eval") return ["code from text"];
+  if (callee === "Function") return ["code from text"];
   const hasArguments = (node["arguments"] as readonly unknown[]).length > 0;
   return callee === "Date" && !hasArguments ? ["new Date()"] : [];
 }

@@ -25,10 +25,7 @@ export function reasonOf(error: unknown): string {
 /** Rounds differ too much for a third digit to mean anything. */
 const SIGNIFICANT_DIGITS = 2;
 
-const HEADINGS = ["", "Rollcall", "range", "beside", "its figure", "ratio", "range"] as const;
-
-/** The columns that hold words. All others hold figures. */
-const WORDS: ReadonlySet<number> = new Set([0, 3]);
+const HEADINGS = ["", "figure", "ratio"] as const;
 
 type Cells = readonly string[];
 
@@ -82,7 +79,7 @@ function tableOf(lines: readonly Cells[]): readonly string[] {
     Math.max(3, heading.length, ...lines.map((cells) => cells[column]?.length ?? 0)),
   );
   const rule = widths.map((width, column) =>
-    WORDS.has(column) ? "-".repeat(width) : `${"-".repeat(width - 1)}:`,
+    column === 0 ? "-".repeat(width) : `${"-".repeat(width - 1)}:`,
   );
   const write = (cells: Cells): string =>
     `| ${widths.map((width, column) => pad(cells[column] ?? "", width, column)).join(" | ")} |`;
@@ -90,48 +87,42 @@ function tableOf(lines: readonly Cells[]): readonly string[] {
 }
 
 function pad(cell: string, width: number, column: number): string {
-  return WORDS.has(column) ? cell.padEnd(width) : cell.padStart(width);
+  return column === 0 ? cell.padEnd(width) : cell.padStart(width);
 }
 
-/** The main figure, and then each further figure. */
+/** The main figure, and then each further figure. Each has a line for Rollcall, and one below it for each reference. */
 function linesOf({ name, unit, ours, references, tableExtras }: Row): readonly Cells[] {
-  const compared = references.map((other) => [
-    ...referenceCells(other.name, ours.figure, other.figure),
-    ratioRange(other),
-  ]);
   const extras = Object.entries(ours.extras).filter(([extra]) => tableExtras?.includes(extra) ?? true);
   return [
-    ...figureLines(`**${name}**, ${unit}`, ours.figure, compared),
-    ...extras.flatMap(([extra, figure]) => {
-      const cells = references.flatMap((other) => {
+    ourLine(`**${name}**, ${unit}`, ours.figure),
+    ...references.map((other) => referenceLine(other.name, ours.figure, other.figure, ratioRange(other))),
+    ...extras.flatMap(([extra, figure]) => [
+      ourLine(`${name}: ${extra}`, figure),
+      ...references.flatMap((other) => {
         const theirs = other.extras[extra];
-        return theirs === undefined ? [] : [referenceCells(other.name, figure, theirs)];
-      });
-      return figureLines(`${name}: ${extra}`, figure, cells);
-    }),
+        return theirs === undefined ? [] : [referenceLine(other.name, figure, theirs)];
+      }),
+    ]),
   ];
 }
 
-/** One line for each reference, and at least one. */
-function figureLines(
-  label: string,
-  ours: Summary,
-  [first = [], ...others]: readonly Cells[],
-): readonly Cells[] {
-  return [
-    [label, written(ours.median), `${written(ours.min)} – ${written(ours.max)}`, ...first],
-    ...others.map((cells) => ["", "", "", ...cells]),
-  ];
+function ourLine(label: string, { median, min, max }: Summary): Cells {
+  return [label, withRange(written(median), [written(min), written(max)])];
 }
 
-function referenceCells(name: string, ours: Summary, theirs: Summary): Cells {
-  return [name, written(theirs.median), writeRatio(ratioOf(ours.median, theirs.median))];
+function referenceLine(name: string, ours: Summary, theirs: Summary, range: Cells = []): Cells {
+  return [name, written(theirs.median), withRange(writeRatio(ratioOf(ours.median, theirs.median)), range)];
 }
 
-function ratioRange(reference: Reference): string {
+/** Leaves out a range that only repeats the figure. */
+function withRange(figure: string, range: Cells): string {
+  return range.every((end) => end === figure) ? figure : `${figure} (${range.join(" – ")})`;
+}
+
+function ratioRange(reference: Reference): Cells {
   // A report that was read from JSON has null in place of Infinity.
   const ratios = reference.ratios.map((ratio) => ratio ?? Number.POSITIVE_INFINITY);
-  return `${writeRatio(Math.min(...ratios))} – ${writeRatio(Math.max(...ratios))}`;
+  return [writeRatio(Math.min(...ratios)), writeRatio(Math.max(...ratios))];
 }
 
 /** Keeps trailing zeros, as in "1.0". */

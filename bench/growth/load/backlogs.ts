@@ -7,6 +7,7 @@ import { inTurns, range, type Scenario, takeTurn } from "./scenario.ts";
 
 const LANES = 256;
 
+/** Names with `keepNewest` that have two holders after a split. */
 const clashes: Scenario = {
   name: "clashes",
   size: 20_000,
@@ -28,6 +29,7 @@ const clashes: Scenario = {
   },
 };
 
+/** Waiters on both nodes for one strict or ordinary name, whose holder exits. */
 function queueFor(kind: "names" | "strictNames"): Scenario["run"] {
   return async ({ here, there }, size) => {
     const holder = there.spawn();
@@ -39,6 +41,7 @@ function queueFor(kind: "names" | "strictNames"): Scenario["run"] {
   };
 }
 
+/** Members that join at once, and each await `settled()`. */
 const settled: Scenario = {
   name: "settled",
   size: 15_000,
@@ -52,6 +55,7 @@ const settled: Scenario = {
   },
 };
 
+/** Concurrent `update()` calls for one name on the other node. */
 const updates: Scenario = {
   name: "updates",
   size: 1_000,
@@ -63,6 +67,7 @@ const updates: Scenario = {
   },
 };
 
+/** Prefix watches that each lose a name when the other node drains. */
 const prefixWatches: Scenario = {
   name: "prefixWatches",
   size: 5_000,
@@ -77,6 +82,7 @@ const prefixWatches: Scenario = {
   },
 };
 
+/** Singletons on a draining node, whose `stop` blocks for 10 ms. */
 const singletons: Scenario = {
   name: "singletons",
   size: 1_000,

@@ -125,6 +125,10 @@ const leaseWaiters = limit("leaseWaiters", async ({ here, there }, size) => {
   await Promise.all([lease.release(), ...turns]);
 });
 
+/**
+ * Jobs of one family. All start on one node, half move to the other for balance, and the first node hands over the rest. The heap
+ * of both nodes is measured before the moves.
+ */
 function singletonKeys(strict: boolean): Scenario {
   return limit("singletonKeys", async ({ here, there }, size, measureHeap) => {
     const keys = range(size, (item) => `key-${item}`);
@@ -164,6 +168,7 @@ const mailbox = limit("mailbox", async ({ here, there }, size) => {
   await Promise.all(calls);
 });
 
+/** Calls in the mailbox of one object. */
 const objectMailbox = limit("mailbox", async ({ here, there }, size) => {
   const { opened, open } = gate();
   const Slow = defineObject("slow", { state: () => ({}), calls: { wait: () => opened, start: () => {} } });
@@ -184,6 +189,7 @@ const pendingCalls = limit("pendingCalls", async ({ here, there }, size) => {
   await Promise.all(await inTurns(size, () => here.call(there.spawn(answerWhenFull).pid, "hello")));
 });
 
+/** `register()` calls, made in ten turns. */
 const pendingRequests = limit("pendingRequests", async ({ here }, size) => {
   const holder = here.spawn();
   const done = expecting(size);
@@ -216,6 +222,7 @@ const watchQueue = limit("watchQueue", async ({ here, there }, size) => {
   for (let item = 0; item < size; item += 1) equal((await watch.next()).value?.kind, "joined");
 });
 
+/** Watches of different objects. Each renews its request every `WAIT_MS`, so a slower run also costs more. */
 const objectWatches = limit("objectWatches", async ({ here, there }, size, measureHeap) => {
   there.host(Counter);
   await there.object(Counter, "first").add();
@@ -234,6 +241,7 @@ const objectWatches = limit("objectWatches", async ({ here, there }, size, measu
   await Promise.all(readers);
 });
 
+/** Objects that start at once on a slow store. The node raises its concurrency gradually, so some loads wait. */
 const storeRequests = limit("storeRequests", async ({ here, there }, size) => {
   const memory = memoryObjects();
   const latency = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 200));

@@ -11,8 +11,8 @@ const MAX_RATIO = 2;
 /** The default `deadAfterMs`. The two nodes share an event loop, so they would not notice each other's stall. */
 const MAX_STALL_MS = 8_000;
 
-export const HEADING = `| scenario | items | µs per item at a tenth | at full size | ratio | longest stall, ms | heap bytes per item at a tenth | at full size | result |
-| --- | --: | --: | --: | --: | --: | --: | --: | --- |`;
+export const HEADING = `| scenario | items | µs per item at a tenth | at full size | ratio | longest stall, ms | result |
+| --- | --: | --: | --: | --: | --: | --- |`;
 
 export function selectScenarios(names: string): readonly Scenario[] {
   const all = [...LIMITS, ...BACKLOGS];
@@ -35,14 +35,15 @@ export async function measureRow(
   await using redis = scenario.needsLeases ? await RedisServer.start() : undefined;
   const { name } = scenario;
   const size = quick ? QUICK_SIZE : scenario.size;
-  let figures = ["–", "–", "–", "–", "–", "–"];
+  let figures = ["–", "–", "–", "–"];
+  let heap = "";
   let result = "ok";
   try {
     const [tenth, full] = await runWorker({ name, size, quick, natsPort: nats.port, redisPort: redis?.port });
     const ratio = full.itemUs / tenth.itemUs;
     figures = [written(tenth.itemUs), written(full.itemUs), writeRatio(ratio), written(full.stallMs)];
-    for (const { itemBytes } of [tenth, full])
-      figures.push(itemBytes === undefined ? "–" : written(itemBytes));
+    if (tenth.itemBytes !== undefined && full.itemBytes !== undefined)
+      heap = `; heap bytes per item: ${written(tenth.itemBytes)} at a tenth, ${written(full.itemBytes)} at full size`;
     if (ratio > MAX_RATIO && !quick) result = "grows";
     if (full.stallMs > MAX_STALL_MS) result = "stalls";
   } catch (error) {
@@ -50,7 +51,7 @@ export async function measureRow(
     result = "fails";
   }
   return {
-    row: `| \`${name}\` | ${[grouped(size), ...figures, result].join(" | ")} |`,
+    row: `| \`${name}\` | ${[grouped(size), ...figures, result].join(" | ")}${heap} |`,
     isOk: result === "ok",
   };
 }

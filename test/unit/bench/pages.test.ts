@@ -63,7 +63,7 @@ test("every label refers to an existing benchmark and reference", () => {
 test("both pages get the same date, version, machine and ratios", () => {
   for (const page of pagesOf(reportOf("call", 100, { "plain request": 400 }))) {
     expect(page).toContain("Medians of 3 rounds each, measured on 2001-02-03 with Rollcall 1.2.3: 64 cores");
-    expect(page).toContain("request | 400 | 0.25 |");
+    expect(page).toContain("request | 400 | 0.25 ");
     expect(page).toContain("request | 500 | 0.40 |");
   }
 });

@@ -62,7 +62,7 @@ describe("the benchmark report", () => {
     expect(new Set(table.map((line) => line.length)).size).toBe(1);
     expect(new Set(table.map((line) => line.split("|").length)).size).toBe(1);
     expect(table.join("\n")).toMatch(
-      /joins a second .* 1,000 .* plain publish .* 0\.40 .*\n.* plain request .* 2\.0 .*\n.*longest wait, ms .* 7 /,
+      /joins a second .* 1,000 \(900 – 1,100\) .*\n\| plain publish .* 0\.40 \(0\.30 – 0\.55\) .*\n\| plain request .* 2\.0 .*\n.*longest wait, ms .* 7 /,
     );
   });
 
@@ -117,6 +117,11 @@ test.each([
   [9, "9"],
 ])("the figure %d is written as %s", (figure, text) => {
   expect(written(figure)).toBe(text);
+});
+
+test("a range that only repeats its figure is left out", () => {
+  const ours = { ...outcome, figure: { median: 210, min: 208, max: 212 } };
+  expect(reportOf([{ ...row, ours }])).toMatch(/joins a second +\| +210 \|/);
 });
 
 test("an infinite ratio survives saving the report as JSON", () => {

@@ -40,7 +40,7 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
       sourcePaths.apply(readFileSync(file, "utf8"), (_, parents) => parents),
     );
   sourcePaths.check();
-  unwrapImport(join(ROOT, "build", "api", "environment-defaults.js"));
+  unwrapImport(join(ROOT, "build", "api", "lease-driver.js"));
   run(join("scripts", "embed.js"));
   run(join("scripts", "bundle.js"));
   run(join("scripts", "source-maps.js"));

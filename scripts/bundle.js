@@ -92,6 +92,8 @@ function groupLibrary() {
       }
       return found.has(id);
     };
+    // Its comment says why it needs a file of its own.
+    if (id === join(MODULES, "api", "lease-driver.js")) return "lease-driver";
     if (!isImportedBy("index") || isImportedBy("channels-client")) return null;
     return ["cli/main", "cli/program", "cli/watchdog", "otel"].some(isImportedBy) ? "base" : "library";
   };

@@ -138,6 +138,19 @@ test("importing the package loads few files, and no CommonJS or other package", 
   expect(files.filter((file) => !/^rollcall\/.*\.js$/.test(file))).toEqual([]);
 });
 
+test("no large file of the package has an import(), which tsx would rewrite", async () => {
+  const chunks = await Promise.all(
+    (await readdir("dist/chunks"))
+      .filter((name) => name.endsWith(".js"))
+      .map(async (name) => ({ name, text: await readFile(join("dist/chunks", name), "utf8") })),
+  );
+  const large = chunks.filter(({ text }) => text.length > 1_000_000);
+  expect(large).not.toEqual([]);
+  expect(large.filter(({ text }) => /(await|return) import\(/.test(text)).map(({ name }) => name)).toEqual(
+    [],
+  );
+});
+
 test("the bundle keeps the names of classes and functions, also in stack traces", async () => {
   const source = `const library = await import("rollcall");
 const renamed = Object.entries(library).filter(([name, value]) => name.endsWith("Error") && value.name !== name);

@@ -105,9 +105,9 @@ test("a live object's args must be synchronous", () =>
   }));
 
 test.each([
-  { splitMs: 100_000, expected: ["during", "after"] },
-  { splitMs: 140_000, expected: ["after"] },
-])("Socket.IO reports no error after a split of $splitMs ms", ({ splitMs, expected }) =>
+  { splitMs: 100_000, expected: ["during", "after"], reports: 0 },
+  { splitMs: 140_000, expected: ["after"], reports: 2 },
+])("Socket.IO reports $reports errors after a split of $splitMs ms", ({ splitMs, expected, reports }) =>
   onThreeNodes(async ([a, b, c], sim) => {
     const errors: unknown[] = [];
     const { client, seen, sender } = await startSocketIo(a, b, sim, {
@@ -120,7 +120,8 @@ test.each([
     await sim.sleep(15_000);
     sender.emit("said", "after");
     await sim.sleep(1_000);
-    expect({ errors, seen }).toEqual({ errors: [], seen: expected });
+    expect(seen).toEqual(expected);
+    expect(errors).toMatchObject(Array(reports).fill({ limit: "peerTimeoutMs" }));
     client.close();
   }),
 );

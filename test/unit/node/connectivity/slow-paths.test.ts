@@ -39,7 +39,7 @@ describe("distant lease servers", () => {
   });
 
   test.each([
-    { roundTripMs: 3_000, ask: (node: ClusterNode) => node.strictNames.lookup("name") },
+    { roundTripMs: 4_900, ask: (node: ClusterNode) => node.strictNames.lookup("name") },
     { roundTripMs: 5_000, ask: (node: ClusterNode) => node.strictNames.register("name", node.spawn()) },
   ])(
     "a lease request fails with an explanation when a round trip to the servers takes $roundTripMs ms",

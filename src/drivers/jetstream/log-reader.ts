@@ -62,6 +62,8 @@ export class LogReader {
   readonly #retained: (LogPosition & { readonly bytes: number; readonly readAt: number })[] = [];
   /** Entries up to here need not stay. In a burst, the snapshots that cover them arrive much later. */
   #releasedUpTo = 0;
+  /** The last entry's author, and since when no other one has written. A holder writes at least once per `ttlMs`. */
+  #soleAuthor: { readonly author: LogEntry["author"]; readonly sinceMs: number } | undefined;
   readonly #first: number;
   /** The sequence number from which the log has been read without a gap. */
   #contiguousFrom: number;
@@ -206,6 +208,9 @@ export class LogReader {
     this.#entryBytesBefore = this.#entryBytes;
     this.#entryBytes += data.length;
     const written = { entry: decodeEntry(data), data, position: { at, writtenMs } };
+    const { author } = written.entry;
+    if (author !== this.#soleAuthor?.author)
+      this.#soleAuthor = { author, sinceMs: at === 1 ? Number.NEGATIVE_INFINITY : writtenMs };
     if (this.#hasFullState) return this.#apply(written);
     if (this.#buffer.length >= MAX_BUFFERED) return { kind: "gap" };
     // Copy the data, because it is a view into a larger socket buffer.
@@ -271,10 +276,13 @@ export class LogReader {
 
   /** Finds the latest snapshot before the newest whose entries are old enough to delete, or exceed `maxBytes`. */
   #release(maxBytes: number): ReadResult {
+    // Entries stay only for other nodes, because the one that truncates has read them.
+    const isAlone =
+      this.#lastWrittenMs - (this.#soleAuthor?.sinceMs ?? this.#lastWrittenMs) >= this.#retainMs;
     let bytes = 0;
     const index = this.#retained.findLastIndex((each) => {
       bytes += each.bytes;
-      const isOld = this.#lastWrittenMs - each.writtenMs >= this.#retainMs;
+      const isOld = isAlone || this.#lastWrittenMs - each.writtenMs >= this.#retainMs;
       return each !== this.#retained.at(-1) && (isOld || bytes > maxBytes || each.at <= this.#releasedUpTo);
     });
     const released = this.#retained.splice(0, index + 1).at(-1);

@@ -134,6 +134,7 @@ describe("one faulty server", () => {
 test("a lease log that has been full is truncated before ttlMs", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
+  (await stream.connect("b")).send(STATUS);
   stream.isCutOff = true;
   node.client.refuse(node.send(STATUS));
   await stream.flow();
@@ -145,9 +146,20 @@ test("a lease log that has been full is truncated before ttlMs", async () => {
   expect(stream.messages[0]?.at).toBeGreaterThan(ENTRIES_PER_SNAPSHOT / 2);
 });
 
+test("a lease log that only one node uses is truncated before ttlMs", async () => {
+  await using stream = new ScriptedStream();
+  const node = await stream.connect("a");
+  for (let count = 0; count < 2.5 * ENTRIES_PER_SNAPSHOT; count += 1) {
+    node.send(STATUS);
+    if (count % 32 === 0) await stream.flow();
+  }
+  expect(stream.messages[0]?.at).toBeGreaterThan(ENTRIES_PER_SNAPSHOT / 2);
+});
+
 test("entries of a busy lease log stay for ttlMs, and are deleted afterwards", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
+  (await stream.connect("b")).send(STATUS);
   const firstAfterBurst = async () => {
     for (let count = 0; count < 1.5 * ENTRIES_PER_SNAPSHOT; count += 1) {
       node.send(STATUS);

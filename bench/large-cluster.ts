@@ -1,4 +1,5 @@
 // `npm run bench:nodes`: a large cluster in virtual time. See docs/internals/benchmarks.md.
+// The nodes are complete, start 100 at once, and each have a name and a membership.
 import { parseArgs } from "node:util";
 import type { ClusterNode } from "../src/index.ts";
 import type * as Testing from "../src/testing.ts";

@@ -1,4 +1,5 @@
 // `npm run bench`: measures Rollcall beside what one would write without it. See docs/internals/benchmarks.md.
+// After Ctrl-C, it reports the finished rows, but changes no page.
 import { writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { TEST_WORKER_FLAGS } from "../test/support/processes/node-flags.ts";

@@ -50,6 +50,7 @@ const BROKEN_CLOCKS = [
 
 /** Protocols that look sound. A model that does not see what is wrong with them would see nothing. */
 const BROKEN = ROUNDS.flatMap(({ name, define }) => [
+  // Sessions and votes are counted on different majorities.
   breaks(
     "isOnlyHolder",
     `broken, ${name}: different majorities`,
@@ -57,6 +58,7 @@ const BROKEN = ROUNDS.flatMap(({ name, define }) => [
     "NAIVE_SESSION",
     "ACQUISITIONS=2",
   ),
+  // The votes of an ended session count in the next.
   breaks("isOnlyHolder", `broken, ${name}: no incarnation`, ...define, "NO_INCARNATION", "ACQUISITIONS=2"),
   breaks("isOnlyHolder", `broken, ${name}: no guard`, ...define, "NO_GUARD", "ACQUISITIONS=2", "CRASHES=1"),
   breaks(
@@ -67,6 +69,7 @@ const BROKEN = ROUNDS.flatMap(({ name, define }) => [
     "ACQUISITIONS=2",
   ),
   breaks("tokensRise", `broken, ${name}: no floor`, ...define, "NO_FLOOR", "ACQUISITIONS=2", "CRASHES=1"),
+  // A server copies the highest token before its guard period is over.
   breaks(
     "tokensRise",
     `broken, ${name}: early floor`,
@@ -133,5 +136,6 @@ export const MODEL_RUNS: readonly ModelRun[] = [
   ...BROKEN,
   ...JUMPS,
   ...MAJORITY_LOSSES,
+  // Different tokens are not confirmed.
   breaks("tokensRise", "broken: no confirm", "NO_CONFIRM", "ACQUISITIONS=2"),
 ];

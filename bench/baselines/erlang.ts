@@ -1,3 +1,6 @@
+// Erlang's nodes connect over loopback. A round or warm-up has at most 2,000 registrations, 300 messages or 0.1 s of reads.
+// Each registration in `global` takes longer than the last, so the bench removes its names after every 300, and compares
+// lookups among only 1,000.
 // Erlang's `global` and `pg` as references. Each export is a list, which is empty where Erlang is not installed.
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";

@@ -1,3 +1,5 @@
+// "Plain publish" sends one NATS message per item, as large as Rollcall's traffic per item. "To the other two" means that the
+// sender gets its own copy without the bus, and "with copies" that each member gets bytes of its own, both as in Rollcall.
 /** The items of the plain client: one key, one number, and as many bytes behind them as make it as large as one of ours. */
 export class PlainItems {
   readonly #template: Buffer;

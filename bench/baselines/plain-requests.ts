@@ -1,3 +1,5 @@
+// "Plain request" uses `noAsyncTraces`, because by default the client captures a stack for each request, which is slower.
+// "Reply inbox" is the limit for one message per request.
 // The references for calls: round trips with the plain NATS client.
 import { createInbox, type NatsConnection } from "nats";
 import type { Contestant, Part } from "../contest.ts";

@@ -1,3 +1,5 @@
+// Bottleneck: a plain NATS request and a whole local service call, which copies the input and the result. The bridge also
+// checks that the JSON loses no data.
 import { once } from "node:events";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { json } from "node:stream/consumers";

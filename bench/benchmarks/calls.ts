@@ -1,3 +1,5 @@
+// Bottleneck: the caller's processor time, or in `object-starts` the node that starts the objects. With a large state, it is
+// decoding: each call gets its own copy, so that a failed call changes nothing.
 import { defineObject, memoryObjects, type ObjectStore, type Process } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
 import { plainRequests } from "../baselines/plain-requests.ts";

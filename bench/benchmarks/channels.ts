@@ -1,3 +1,13 @@
+// The sender does not await its broadcasts, so many frames share one write to a socket. The references write each frame by
+// itself. In `channel-recovery`, the server's listen backlog is 4,096, because Node's default of 511 slows the reconnects.
+//
+// `channel-flood` runs ten kinds of flood, in one round whatever `--rounds` says. The console output and the JSON have the
+// figures of each kind. Their bottlenecks:
+//
+// - Large frames: `ws` unmasks and checks each frame of 250 kB, also one that is then refused. Each accepted frame is scanned
+//   and parsed. Lower values of `frameBytes`, `bytesPerSecond` and `largeBytesPerSecond` confine that cost.
+// - Others: each join or presence update runs in one piece, and then 11 sockets are written. 20 connections cost most while
+//   they connect and join.
 import { FLOOD_SUMMARY } from "../channels/flood-summary.ts";
 import type { ServerKind } from "../channels/servers.ts";
 import type { Benchmark, Contestant, Part, Place } from "../contest.ts";

@@ -1,3 +1,4 @@
+// The bottlenecks are those of deliveries.ts.
 import { erlangCrowd } from "../baselines/erlang.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
 import { sendInWindows } from "../load/sending.ts";

@@ -1,3 +1,5 @@
+// Bottleneck: each member gets a copy of the bytes in its own `ArrayBuffer`. Texts and plain objects need no copy. For those,
+// it is the processor time of two checks for each member: the time budget of a turn, and the bytes in its mailbox.
 import type { Msg } from "nats";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
 import { sendInWindows } from "../load/sending.ts";

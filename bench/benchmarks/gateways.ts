@@ -1,3 +1,17 @@
+// The everyday load of a registry, with 1,000 groups. A round has five steps:
+//
+// 1. Three new nodes take their connections, 256 at a time. The heap, with buffers, is measured after a full collection.
+// 2. One node is killed. The main figure is the longest stall of a survivor's event loop, without time in which it waited for a
+//    processor.
+// 3. The killed node's connections return to the other two.
+// 4. Each survivor takes over half of the other's first names with `reregister()`.
+// 5. All processes exit.
+//
+// A step ends when every node has all changes and its event loop is idle, so deferred work counts. Processor time is per
+// connection. These rows have no peer: use `--against`, in which a pass has one round. `--profile` does not cover their nodes.
+//
+// Bottleneck: every node decodes and indexes each name and membership, and a takeover adds the former holder's removal. The
+// stall is the purge (docs/internals/replication.md).
 import type { Benchmark, Findings } from "../contest.ts";
 import type { Cost } from "../measuring/cost.ts";
 import { NodeProcess } from "../node-process.ts";

@@ -1,3 +1,4 @@
+// Bottleneck: the joining node's processor time, mostly for decoding and storing the entries.
 import { type ClusterNode, natsBus, startNode } from "../../src/index.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
 import { fillNames } from "../load/filling.ts";

@@ -1,3 +1,4 @@
+// Bottleneck: the sender's processor time for the checks, the log and the tables.
 import type { ClusterNode, Process } from "../../src/index.ts";
 import { keyOf, numberOf, PlainItems } from "../baselines/plain-item.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place, type Round } from "../contest.ts";

@@ -1,3 +1,6 @@
+// Bottleneck: one round trip on the bus, and the caller's writes to the socket. A registration is also sent to all other nodes.
+// One name in three needs no round trip, because the node itself is its arbiter. The p99 of `register-cold` comes from V8's
+// optimizing compiler, whose threads compete for the cores.
 import type { Process } from "../../src/index.ts";
 import { erlangRegister } from "../baselines/erlang.ts";
 import { plainRequests } from "../baselines/plain-requests.ts";

@@ -1,3 +1,5 @@
+// A name takes one object and two rows in a hash table, and a member one object and one row. An idle object takes its encoded
+// state and its bookkeeping.
 import { setImmediate } from "node:timers/promises";
 import { type ClusterNode, defineObject, type ObjectStore, type Process } from "../../src/index.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";

@@ -1,3 +1,6 @@
+// `disconnectGraceMs` bounds `object-recovery`, and `ttlMs` bounds `strict-recovery`. In `object-drain`, the draining node
+// stops its objects and releases their shards in code that V8 has not optimized yet. The cost per item of `--against` is that
+// of the other nodes.
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";

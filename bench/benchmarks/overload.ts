@@ -1,3 +1,7 @@
+// For 0.5 s the caller keeps 8 calls under way, which gives the capacity. The handler's wait bounds it. Then the caller starts
+// calls at a fixed multiple of that rate, without waiting for answers (an open loop). After 1 s, in which the queue fills, it
+// counts for 1.5 s. The figure is the calls answered per second, divided by the capacity. The other calls are refused with
+// `LimitExceededError` or time out.
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineObject, LimitExceededError, TimeoutError } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";

@@ -1,3 +1,9 @@
+// Bottlenecks:
+//
+// - `postgres-hot`, `postgres-spread`: processor time. Concurrent changes to one object share a save, and objects share
+//   statements. Each transaction of the reference takes four statements.
+// - `postgres-single`: a NATS request and one prepared `UPDATE`, which alone take nearly as long as the reference's
+//   transaction. Routing, the mailbox, the state's copy and the batching of saves add to that.
 import pg from "pg";
 import { defineObject } from "../../src/index.ts";
 import { postgresObjects } from "../../src/postgres.ts";

@@ -1,3 +1,4 @@
+// Bottleneck: the sender's processor time for the checks, the log, the tables and the name's claim.
 import type { NatsConnection } from "nats";
 import type { Process } from "../../src/index.ts";
 import { keyOf, numberOf, PlainItems } from "../baselines/plain-item.ts";

@@ -1,3 +1,12 @@
+// The caller and each instance have their own process. All systems answer the same small object. Rollcall's method is in
+// `reads`, so it may be repeated, like a Moleculer action with retries on.
+//
+// Moleculer is at 0.14, because 0.15 needs Node.js 22. Its metrics and tracing are off, as by default. Without a request
+// timeout, a read of a killed instance waits until its heartbeats time out, so Moleculer runs only one round of
+// `service-sigkill`. Only the instance that gets SIGTERM has context tracking, which costs time in each call.
+//
+// Bottleneck of `service-call`: one socket read and write per call on each side, as in Moleculer, and the code between them.
+// `service-meta` adds encoding and decoding `meta` to the work of `service-calls`.
 import type { Benchmark, Contestant, Findings, Part, Place } from "../contest.ts";
 import { sendInLanes } from "../load/sending.ts";
 import { oneByOne } from "../measuring/latency.ts";

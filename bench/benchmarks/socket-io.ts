@@ -1,3 +1,19 @@
+// Four processes each have a real `Server` for every adapter: Rollcall's, `@socket.io/redis-adapter` plain and sharded, and
+// `@socket.io/redis-streams-adapter`. Except in `socket-io-all` and `socket-io-bursts`, their transport only counts encoded
+// packets, so that the adapter is the bottleneck. One more socket on each server receives a marker at the end of a round.
+//
+// Recovery is off, and options that the report does not name have their defaults. Except in `socket-io-all`, a sender is paced
+// as in `socket-io-rooms`. With the in-memory adapter, one server has all sockets, and there is no bus. It works on one core,
+// while the others can use several, so it is no limit for the rows with real WebSockets.
+//
+// Bottlenecks:
+//
+// - `socket-io-rooms`, `socket-io-all`: processor time of the servers, and of the clients if there are any.
+// - `socket-io-bursts`: system calls. Rollcall's adapter writes a socket's queued packets with one, and the others with one for
+//   each.
+// - `socket-io-fetch`: one round trip to the room's server.
+// - `socket-io-joins`: announcing each change to three servers. For the plain Redis adapter and the Streams adapter, a join is
+//   local.
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Socket } from "socket.io";
 import { answer, ask } from "../channels/requests.ts";

@@ -1,3 +1,4 @@
+// Bottleneck: each turn takes a release, a notification and a grant.
 import { embeddedBus, type NodeOptions, natsBus, startNode } from "../../src/index.ts";
 import { jetstreamLeases } from "../../src/jetstream.ts";
 import { freePort } from "../../test/support/network/free-port.ts";

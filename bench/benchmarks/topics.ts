@@ -1,3 +1,6 @@
+// Bottleneck of `user-messages`: subjects name the cluster and the pub-sub, and a frame header drops duplicates and other
+// clusters' traffic. The reference "same bytes" shows what that length costs. The rest goes to the header checks and to each
+// user's process and mailbox, which are rarely in the processor's cache.
 import { Redis } from "ioredis";
 import { createPubSub } from "../../src/index.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";

@@ -1,3 +1,10 @@
+// Adding, using and removing an item are:
+//
+// - a name: `register()`, `whereis()` on the other node, and `unregister()`;
+// - a member of one group: `spawn()` and `join()`, its share of one `publish()` from the other node, and `exit()`;
+// - a group of one process: `join()`, a `publish()` from the other node, and `leave()`;
+// - a subscriber: `subscribe()` of a listener, its share of one `broadcast()` from the other node, and `unsubscribe()`;
+// - an HTTP session: `POST`, `PUT` of a membership, and `DELETE`.
 import { Agent, type IncomingMessage, request } from "node:http";
 import { text } from "node:stream/consumers";
 import { SESSION_TTL } from "../../src/addons/http/limits.ts";

@@ -116,7 +116,7 @@ function referenceLine(name: string, ours: Summary, theirs: Summary, range: Cell
 
 /** Leaves out a range that only repeats the figure. */
 function withRange(figure: string, range: Cells): string {
-  return range.every((end) => end === figure) ? figure : `${figure} (${range.join(" – ")})`;
+  return range.every((end) => end === figure) ? figure : `${figure} (${range.join("–")})`;
 }
 
 function ratioRange(reference: Reference): Cells {

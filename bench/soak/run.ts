@@ -1,4 +1,14 @@
-// `npm run soak`: overloads three nodes, and checks that they survive and recover. See docs/internals/benchmarks.md.
+// `npm run soak`: overloads three nodes, and checks that they survive and recover.
+//
+// Each node has its own process and default limits. A fourth subscribes to a topic, and is stopped with SIGSTOP. The nodes
+// measure their capacity with all workloads running at once, then send each other a multiple of it in an open loop: calls to
+// asynchronous and CPU-bound handlers with small and 100 KB messages, publishes to slow listeners and to the stopped node,
+// registrations, and changes to one hot object and to 10,000 others.
+//
+// It fails if a node dies, a healthy one is declared down, a counter in Redis has lost an acknowledged change or has a refused
+// one, a name that was kept (one in 100) is missing, or a workload was offered less than half of its rate. It also fails unless
+// latencies are `NORMAL` after `RECOVERY_MS`. A slow listener is not checked: its messages have no deadline, so it still works
+// through its mailbox.
 import { delimiter } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";

@@ -1,4 +1,8 @@
-// `npm run bench:users`: a topic and a presence for each of a million users, on four nodes. See docs/internals/benchmarks.md.
+// `npm run bench:users`: a topic and a presence for each of a million users, on four nodes.
+//
+// It measures the memory at a tenth of the users and at all, and the growth and start time of a node without users. It then
+// checks 1,000 sampled users with a message and a `fetch`, also after a restart of NATS and after a kill. It fails if one is
+// missing, or if a healthy node is declared down.
 import { readFileSync } from "node:fs";
 import { delimiter } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -5,7 +5,23 @@
  * deadline that a node took from it has passed. Between that deadline and that end a session is of use to nobody, so both are one
  * step. Nothing ever has to happen: what is lost is what is late for ever, and a node that is slow is one that takes no step.
  *
- * README.md tells what stands for what, what was left out, and what was found. To be set with -D:
+ * What the steps stand for:
+ * - BEGINS_…, GRANTS: `Ballot.begin`, and `acquire` of a server. The proposed token may be behind, right or ahead.
+ * - CHOOSES: `Ballot.#countVotes`. With one token, the name is held after one round. With several, the highest is confirmed.
+ * - STORES, IS_STORED: `confirm` of a server, then `Ballot.#win`. Only servers that had granted before the choice are asked.
+ * - countLate, ATTACHES: `onLate` and `HeldNames.onLateReply`; `HeldNames.attach`, and `attach` of a server.
+ * - GIVES_UP, RELEASES: a release, lost ballot or timeout: `ServerLink.queueRelease`, and `release` of a server.
+ * - SERVES_LATE: a request of an earlier attempt arrives before its release.
+ * - ENDS: a deadline passes (`ServerLink.leftMs`), and the server ends the session.
+ * - lapse: `HeldNames.takeLost`: a majority of the sessions that voted for the name no longer lives.
+ * - CRASHES_EMPTY, HAS_WAITED: a restart without data, and the guard period.
+ * - JUMPS_CLOCK, EXPIRES_EARLY: a stall or a clock jump that the server notices. Any earlier session may then expire too soon.
+ * - RENEWS, OUTWAITS_JUMP: `renew` during that guard period and its early end, or its end in time.
+ * - READS: `Recovery.#findFloor`, in two steps, and `recover`.
+ * - READS_CLOCK: the same, if the other server needs a floor too. Only runs with MAJORITY_LOSS have this step.
+ * - bound: `tokenBound` of the in-memory server: the higher of the floor and the vote's token.
+ *
+ * README.md says what was left out, and what was found. To be set with -D:
  * - bounds: RIVALS (0: one node), ACQUISITIONS that are begun by both nodes together, CRASHES that empty a server,
  *   JUMPS of a server's clock that it notices (it cannot tell them from a stall);
  * - ALWAYS_CONFIRM: nobody holds a name by one round of requests; CONFIRM_LOWER: late votes with no higher token help to confirm;

@@ -62,7 +62,7 @@ describe("the benchmark report", () => {
     expect(new Set(table.map((line) => line.length)).size).toBe(1);
     expect(new Set(table.map((line) => line.split("|").length)).size).toBe(1);
     expect(table.join("\n")).toMatch(
-      /joins a second .* 1,000 \(900 – 1,100\) .*\n\| plain publish .* 0\.40 \(0\.30 – 0\.55\) .*\n\| plain request .* 2\.0 .*\n.*longest wait, ms .* 7 /,
+      /joins a second .* 1,000 \(900–1,100\) .*\n\| plain publish .* 0\.40 \(0\.30–0\.55\) .*\n\| plain request .* 2\.0 .*\n.*longest wait, ms .* 7 /,
     );
   });
 
@@ -126,7 +126,7 @@ test("a range that only repeats its figure is left out", () => {
 
 test("an infinite ratio survives saving the report as JSON", () => {
   const references = [{ ...outcome, ratios: [1, Number.POSITIVE_INFINITY] }];
-  expect(reportOf(JSON.parse(JSON.stringify([{ ...row, references }])))).toContain("1.0 – ∞");
+  expect(reportOf(JSON.parse(JSON.stringify([{ ...row, references }])))).toContain("1.0–∞");
 });
 
 test("extra metrics that a benchmark leaves out of the table are listed below it", () => {

@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { NodePresence } from "../../../src/features/pubsub/node-presence.ts";
@@ -12,7 +11,33 @@ import { runFullNodeSimulation } from "../../../tools/sim/full-node/run.ts";
 import type { PlannedOperation } from "../../../tools/sim/plans/plan.ts";
 import { generateStateMachineTestPlan } from "../../../tools/sim/plans/state-machine-scenarios.ts";
 
-/** The public API classes, keyed by the name that the docs use for each. */
+/**
+ * The public methods that the plans of the tiers call, apart from what their rules read. The machine tier makes the same requests
+ * without promises, and only `--tier topics` calls `fetch`. The workloads call many of the methods under "neither", and the contract
+ * suite runs `strictNames` on whole nodes.
+ */
+const COVERAGE = {
+  "machine and shell": {
+    node: "monitor scope stop",
+    names: "register reregister transfer unregister update",
+    groups: "join leave update",
+  },
+  "shell alone": {
+    node: "call drain flushed multicall nodes send settled spawn stats watchNodes",
+    names: "count list namesOf waitFor watch whereis",
+    groups: "count groupsOf list localMembers members pick publish sharedMembers watch",
+    pubsub: "broadcast broadcastFrom directBroadcast localBroadcast subscribe",
+    presence: "fetch getByKey list track untrack update watch",
+  },
+  neither: {
+    node: "host inspect object serve service singleton singletons states watch",
+    names: "of",
+    groups: "of",
+    pubsub: "matching messages",
+    strictNames: "list lookup of register watch whereis withLock",
+  },
+};
+
 const PUBLIC_CLASSES = {
   node: RunningNode,
   names: ScopeNames,
@@ -66,31 +91,20 @@ const METHOD_OF_OPERATION: Partial<Record<PlannedOperation["kind"], string>> = {
   aside: "node.scope",
 };
 
-/** Parses the method table in the simulator's docs into a map from method to column heading. */
-function documentedMethods(): ReadonlyMap<string, string> {
-  const text = readFileSync("docs/internals/simulator.md", "utf8");
-  const [, table = ""] = /\n## What programs use\n[\s\S]*?\n(\|[\s\S]*?)\n\n/.exec(text) ?? [];
-  const [heads = [], , ...rows] = table.split("\n").map((row) => row.split("|").map((cell) => cell.trim()));
-  return new Map(
-    rows.flatMap((cells) =>
-      cells.slice(2).flatMap((cell, column) =>
-        [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => {
-          const owner = cells[1]?.replaceAll("`", "");
-          return [`${owner}.${name}`, heads[column + 2] ?? ""] as const;
-        }),
-      ),
+const TIERS_OF_METHOD = new Map(
+  Object.entries(COVERAGE).flatMap(([tiers, owners]) =>
+    Object.entries(owners).flatMap(([owner, names]) =>
+      names.split(" ").map((name) => [`${owner}.${name}`, tiers] as const),
     ),
-  );
-}
+  ),
+);
 
-test("the documented list of API methods covered by simulations matches what the simulations call", async () => {
+test("the list of API methods covered by simulations matches what the simulations call", async () => {
   const machineMethods = new Set<string | undefined>(["node.stop"]);
   for (let seed = 1; seed <= 30; seed += 1)
     for (const { kind } of generateStateMachineTestPlan(`interface ${seed}`).operations)
       machineMethods.add(METHOD_OF_OPERATION[kind]);
-  const expected = [...documentedMethods()].flatMap(([method, column]) =>
-    column === "neither" ? [] : [method],
-  );
+  const expected = [...TIERS_OF_METHOD].flatMap(([method, tiers]) => (tiers === "neither" ? [] : [method]));
   const called = await calledDuring(async (soFar) => {
     await runFullNodeSimulation(generateTopicTestPlan("interface"));
     for (let seed = 1; seed <= 10 && !expected.every((method) => soFar.has(method)); seed += 1)
@@ -101,5 +115,5 @@ test("the documented list of API methods covered by simulations matches what the
     return [method, machineMethods.has(method) ? "machine and shell" : "shell alone"] as const;
   });
   expect(seen.length).toBeGreaterThan(35);
-  expect(Object.fromEntries(documentedMethods())).toEqual(Object.fromEntries(seen));
+  expect(Object.fromEntries(TIERS_OF_METHOD)).toEqual(Object.fromEntries(seen));
 });

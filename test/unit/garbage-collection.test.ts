@@ -1,3 +1,6 @@
+// In each test, a process, listener or client uses a feature and ends. After a garbage collection, a `WeakRef` to its handler
+// must be empty, while the nodes still run. To see what keeps an object, call `v8.writeHeapSnapshot()` after that collection,
+// and read the object's retainers in Chrome's DevTools.
 import { channel } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -37,7 +37,7 @@ export function replaceClocks(): Restore[] {
   ];
 }
 
-/** Dates keep the real prototype, so `instanceof` and comparisons work across the simulation's boundary. */
+/** Dates keep the real prototype, so `instanceof` and comparisons work across the simulation's boundary. Earlier subclasses stay real. */
 function replaceDate(): Restore[] {
   const value: DateConstructor = new Proxy(Date, {
     construct(real, args, subclass) {

@@ -71,7 +71,6 @@ function heal(cluster: Cluster): void {
 }
 
 // Unlike the simulator, this detects a missing state handover after only one side declared the other down.
-// Unlike the simulator, this checks that a node hands its state over again to a peer that had lost it.
 test("nodes agree on membership after randomly injected faults heal", () => {
   const reached = { down: 0, rejoined: 0, duplicate: 0, replaced: 0, alive: 0 };
   for (let seed = 0; seed < SEEDS; seed += 1) {

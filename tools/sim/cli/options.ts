@@ -14,7 +14,7 @@ In a clone of Rollcall: npm run sim -- [options]
   --plan FILE    runs one plan, and reports on it if it fails
   --svg FILE     with --seed or --plan: draws the failing run into this file
   --jobs K       how many worker processes share the seeds (default 1)
-  --json         writes JSON to standard output
+  --json         writes JSON to standard output (through npm, use npm run --silent)
 
 Ctrl-C stops the run and prints the summary so far.`;
 

@@ -89,6 +89,7 @@ export function parseSendTestPlan(text: string): SendTestPlan {
 
 type ProgramShape = Omit<SendTestPlan, "format" | "workload" | "seed" | "restAtMs" | "operations" | "faults">;
 
+/** Varies the program's times and sizes on a logarithmic scale. Only a tenth of the plans may have crashes and splits. */
 export function generateSendTestPlan(seed: string): SendTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
   const program = generateProgram(picker);

@@ -1,5 +1,9 @@
 import type { RandomPicker } from "../plans/random-picker.ts";
-import type { DurableObjectOperation, PlannedClusterFault } from "./plan.ts";
+import {
+  type DurableObjectOperation,
+  MAX_TOLERATED_NETWORK_DELAY_MS,
+  type PlannedClusterFault,
+} from "./plan.ts";
 
 /** A scripted sequence of events that occurs in real programs, but that random generation rarely produces. */
 interface DurableObjectTestScenario {
@@ -69,7 +73,15 @@ function generateCallBurstDuringDrain(
     node: picker.integerBetween(0, nodeCount - 1),
     forMs: picker.integerBetween(1, 8_000),
   } as const;
-  return { operations, faults: [{ ...leaves, atMs: atMs + picker.integerBetween(0, 60) }], endsAtMs: 0 };
+  const faults: PlannedClusterFault[] = [{ ...leaves, atMs: atMs + picker.integerBetween(0, 60) }];
+  // On a slow link, calls are still on their way to the old owner when the new one is ready for later ones.
+  if (leaves.node !== node && picker.trueWithProbability(0.7)) {
+    const byMs = picker.integerBetween(30, MAX_TOLERATED_NETWORK_DELAY_MS);
+    faults.push({ kind: "clog", atMs, forMs: 1_000, node, to: leaves.node, byMs });
+    for (let afterMs = 60; afterMs < 400; afterMs += 15)
+      operations.push(createAppendOperation(objectKey, node, atMs + afterMs));
+  }
+  return { operations, faults, endsAtMs: 0 };
 }
 
 /** An object sets its alarm and is never called again. It may stop at once, or move to another node. */

@@ -12,6 +12,8 @@ const REUSE_MS = 4;
 const MIB = 2 ** 20;
 /** The most that V8 sets aside for new objects: as a part of a heap that it has sized itself, and in any heap. */
 const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
+/** The young generation of Node.js 20, whatever the size of the heap. */
+const SMALL_YOUNG_BYTES = 48 * MIB;
 /** The young generation has three spaces of `--max-semi-space-size`. */
 const SEMI_SPACES = 3;
 /**
@@ -106,6 +108,18 @@ export class OldGeneration {
     const limitBytes = this.#pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
     return { usedBytes, limitBytes, youngBytes: Math.max(0, heap.used_heap_size - usedBytes) };
   }
+}
+
+/**
+ * The size from which the default byte limits are derived. A large young generation does not count, because queues and tables
+ * outlive it. With `--max-old-space-size=96`, Node.js 24 reports a heap of 288 MiB, a third of which would leave no room.
+ */
+export function usableHeapBytes(heapLimitBytes = maxHeapBytes(), flags?: string): number {
+  const oldBytes = oldGenerationLimit(heapLimitBytes, flags);
+  return Math.min(
+    heapLimitBytes,
+    Math.max(oldBytes + SMALL_YOUNG_BYTES, Math.ceil(oldBytes / (1 - YOUNG.share))),
+  );
 }
 
 /** V8 reports only the sum of both generations. With `--max-old-space-size=128`, that is 176 MiB or more. */

@@ -13,6 +13,7 @@ import {
   containerBytes,
   OldGeneration,
   oldGenerationLimit,
+  usableHeapBytes,
 } from "../../../../src/kernel/memory/process-memory.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { parseOptions } from "../../../../src/node/options.ts";
@@ -169,6 +170,15 @@ test.each([
   ["with --max-old-space-size-percentage", "--max-old-space-size-percentage=1", 433, 241],
 ])("V8's old-generation size limit is computed correctly %s", (_label, flags, heapMib, oldMib) => {
   expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
+});
+
+test.each([
+  ["a small heap of Node.js 20", "--max-old-space-size=96", 144, 144],
+  ["a small heap of Node.js 24", "--max-old-space-size=96", 288, 144],
+  ["a large heap of Node.js 20", "--max-old-space-size=4096", 4_144, 4_144],
+  ["a heap that V8 has sized", "", 4_288, 4_288],
+])("the default limits derive from the usable part of %s", (_label, flags, heapMib, usableMib) => {
+  expect(usableHeapBytes(heapMib * MIB, flags)).toBe(usableMib * MIB);
 });
 
 test.each([

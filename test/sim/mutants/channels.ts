@@ -19,6 +19,15 @@ const CALLS = "src/addons/channels/live/live-objects.ts";
 const LOOP = "src/features/objects/caller/watch-loop.ts";
 const ACTIVATION = "src/features/objects/host/activation/activation.ts";
 
+/** Makes hosts run the calls that follow a lost one, as hosts up to 0.7.0 do. Newer ones keep the order by themselves. */
+const NO_RETRY_ORDER = [
+  {
+    file: "src/features/objects/host/retry-order.ts",
+    find: 'if (typeof follows !== "number") return true;',
+    replace: "return true;",
+  },
+];
+
 function defineMutant(
   name: string,
   detectedBy: readonly string[],
@@ -128,14 +137,17 @@ export const CHANNELS: readonly Mutant[] = [
     "await value.refresh(subscriber);",
     "await undefined;",
   ),
-  defineMutant(
-    "a lost call is repeated after a later one",
-    [INVARIANT_CLIENT_CALLS_KEEP_ORDER],
-    1_500,
-    CALLS,
-    "lastCall = result;",
-    "",
-  ),
+  {
+    ...defineMutant(
+      "a lost call is repeated after a later one",
+      [INVARIANT_CLIENT_CALLS_KEEP_ORDER],
+      1_500,
+      CALLS,
+      "lastCall = result;",
+      "",
+    ),
+    setupEdits: NO_RETRY_ORDER,
+  },
   defineMutant(
     "a retried call runs again after its stored reply is evicted",
     [INVARIANT_CALLS_APPLY_AT_MOST_ONCE],

@@ -113,7 +113,7 @@ export class LiveObjects {
     let hasLeft = false;
     // Created by the first call, to keep idle clients small.
     let ending: AbortController | undefined;
-    // One call at a time. A call that is lost or sent back would otherwise be repeated behind later ones.
+    // One call at a time. On hosts up to 0.7.0, a lost call would otherwise be repeated behind later ones.
     let lastCall: Promise<unknown> = Promise.resolve();
     return {
       ...subscribeShared(this.#values, name, value, {

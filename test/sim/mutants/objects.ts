@@ -162,7 +162,7 @@ export const OBJECTS: readonly Mutant[] = [
   defineMutant(
     "a node keeps serving strict objects after its lease expires",
     [INVARIANT_NO_CALLS_ON_STALE_OWNER, INVARIANT_NO_STALE_READS],
-    2_200,
+    3_800,
     "host/shards/ownership.ts",
     " && held.lease?.isHeld() !== false",
     "",
@@ -170,7 +170,7 @@ export const OBJECTS: readonly Mutant[] = [
   defineMutant(
     "queued calls start after the lease expires",
     [INVARIANT_NO_CALLS_ON_STALE_OWNER],
-    2_200,
+    3_800,
     "host/activation/activation.ts",
     "if (this.#ending !== undefined || !this.#host.owns(this)) {",
     "if (this.#ending !== undefined) {",

@@ -57,6 +57,8 @@ export class ClusterFaultInjector {
         return endLater(this.#simulation.hangInjector.makeCallbackHang(fault.callback));
       case "pause":
         if (member === undefined || member.clock.isPaused) return;
+        if (fault.isJob === true)
+          return endLater(member.clock.keepBusy({ jobMs: fault.forMs, position: "afterEndOfTurn" }));
         cluster.pause(member);
         return endLater(() => cluster.resume(member));
       case "disconnect":

@@ -81,6 +81,8 @@ export const faultSchema = z.discriminatedUnion("kind", [
     ...faultTimingFields,
     node: nodeIndexSchema,
     ofSingleton: z.boolean().optional(),
+    /** The cause is a synchronous job. Microtasks then run between the overdue timers, so a call can start between two. */
+    isJob: z.boolean().optional(),
   }),
   z.object({ kind: z.literal("disconnect"), ...faultTimingFields, node: nodeIndexSchema }),
   /** Partitions the node from all others. With `leases`, it cannot reach the lease servers either. */

@@ -150,11 +150,13 @@ function generatePausePastLeaseExpiry(
   const atMs = picker.integerBetween(3_000, Math.max(3_000, faultsEndAtMs - NODE_PAUSE_DURATION_RANGE_MS[1]));
   const forMs = picker.integerBetween(...NODE_PAUSE_DURATION_RANGE_MS);
   const node = picker.integerBetween(0, nodeCount - 1);
-  const before = Array.from({ length: picker.integerBetween(2, 5) }, () =>
+  // This call ends before the lease's overdue timer fires, so only a check of the clock keeps the next one from starting.
+  const running = createAppendOperation(objectKey, node, atMs - 100, 101);
+  const queued = Array.from({ length: picker.integerBetween(2, 5) }, () =>
     createAppendOperation(
       objectKey,
       node,
-      atMs - picker.integerBetween(10, 100),
+      atMs - picker.integerBetween(10, 99),
       picker.integerBetween(100, 500),
     ),
   );
@@ -165,8 +167,9 @@ function generatePausePastLeaseExpiry(
       atMs + picker.integerBetween(LEASE_DURATION_MS, forMs),
     ),
   );
-  const operations = [createAppendOperation(objectKey, node, atMs - 1_000), ...before, ...meanwhile];
-  return { operations, faults: [{ kind: "pause", atMs, forMs, node }], endsAtMs: atMs + forMs };
+  const operations = [createAppendOperation(objectKey, node, atMs - 1_000), running, ...queued, ...meanwhile];
+  const pause = { kind: "pause", atMs, forMs, node, isJob: picker.trueWithProbability(0.75) } as const;
+  return { operations, faults: [pause], endsAtMs: atMs + forMs };
 }
 
 /** Generates a long scenario that is occasionally added to plans with strict objects, on top of any other scenario. */

@@ -34,8 +34,9 @@ export class MutualExclusionChecker {
           INVARIANT_FENCING_TOKENS_INCREASE,
           `${name} has token ${token} on ${member.name}, after ${before}`,
         );
-      // Querying a paused node would wake it, so its next simulated write does the check instead.
-      if (!last.member.clock.isPaused) this.#checkSingleHolder(last.member, name, last.hold);
+      // Querying a paused or busy node would wake it, so its next simulated write does the check instead.
+      const { isBusy, isPaused } = last.member.clock;
+      if (!isPaused && !isBusy) this.#checkSingleHolder(last.member, name, last.hold);
     }
     const write = (): void => {
       this.#checkSingleHolder(member, name, hold);

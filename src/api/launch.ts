@@ -18,7 +18,7 @@ import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/id
 import { WENT_AWAY } from "../kernel/internal-symbols.ts";
 import { defaultLoggers, safeLogger } from "../kernel/logging/logger.ts";
 import type { MemorySource } from "../kernel/memory/memory-gauge.ts";
-import { ProcessMemory } from "../kernel/memory/process-memory.ts";
+import { ProcessMemory, smallHeapWarning } from "../kernel/memory/process-memory.ts";
 import type { Random } from "../kernel/random.ts";
 import { simulation } from "../kernel/simulation.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
@@ -197,6 +197,7 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
     isDefaultBus(bus) ? busWarning(process.env, settings.bus !== undefined) : undefined,
     secretWarning(process.env, settings),
     clusterNameWarning(settings),
+    smallHeapWarning(),
   ];
   const logger = safeLogger(settings.logger);
   for (const warning of warnings) if (warning !== undefined) logger.warn({}, warning);

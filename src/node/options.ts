@@ -8,7 +8,7 @@ import {
 } from "../kernel/errors/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
 import { type Logger, warningsToStderr } from "../kernel/logging/logger.ts";
-import { usableHeapBytes } from "../kernel/memory/process-memory.ts";
+import { maxHeapBytes } from "../kernel/memory/heap.ts";
 import type { Telemetry } from "../kernel/telemetry/telemetry.ts";
 import { MAX_TIMER_MS } from "../kernel/time/clock.ts";
 import { invalidOption, type OptionRules } from "../kernel/validation/options.ts";
@@ -89,7 +89,7 @@ const intRange = (min: number, max: number, unit: string) => {
 const ms = (min: number) => intRange(min, DAY_MS, "milliseconds");
 /** A byte limit whose default is the heap limit of this process divided by `parts`. */
 const heapShare = (parts: number) =>
-  intRange(KIB, 1024 * GIB, "bytes").default(() => Math.floor(usableHeapBytes() / parts));
+  intRange(KIB, 1024 * GIB, "bytes").default(() => Math.floor(maxHeapBytes() / parts));
 const matching = <T>(holds: (value: unknown) => boolean, error: string) => z.custom<T>(holds, { error });
 const EXPECTED_SECRET = `a string of at least ${MIN_SECRET_CHARS} characters, or an array of such strings with the current secret first`;
 const secret = matching<string>(

@@ -1,4 +1,4 @@
-import { usableHeapBytes } from "../../kernel/memory/process-memory.ts";
+import { maxHeapBytes } from "../../kernel/memory/heap.ts";
 
 /**
  * The limits of the HTTP service. Anything over a limit is rejected with the code `LIMIT_EXCEEDED` and the limit's name, or is
@@ -80,7 +80,7 @@ export interface ServiceLimits {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-const HEAP_BYTES = usableHeapBytes();
+const HEAP_BYTES = maxHeapBytes();
 
 export const DEFAULT_LIMITS: ServiceLimits = {
   bodyBytes: MIB,

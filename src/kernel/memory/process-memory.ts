@@ -12,10 +12,10 @@ const REUSE_MS = 4;
 const MIB = 2 ** 20;
 /** The most that V8 sets aside for new objects: as a part of a heap that it has sized itself, and in any heap. */
 const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
-/** The young generation of Node.js 20, whatever the size of the heap. */
-const SMALL_YOUNG_BYTES = 48 * MIB;
 /** The young generation has three spaces of `--max-semi-space-size`. */
 const SEMI_SPACES = 3;
+/** The `--max-semi-space-size` of Node.js 20, with which the default byte limits fit a small heap. */
+const SMALL_SEMI_SPACE_MIB = 16;
 /**
  * How full the heap's pages are. Above `normal`, the gauge's own margin covers the rest. Below `worst`, the rest consists of holes,
  * which V8 removes before it gives up.
@@ -111,15 +111,14 @@ export class OldGeneration {
 }
 
 /**
- * The size from which the default byte limits are derived. A large young generation does not count, because queues and tables
- * outlive it. With `--max-old-space-size=96`, Node.js 24 reports a heap of 288 MiB, a third of which would leave no room.
+ * The default byte limits are shares of both generations, but queues and tables end up in the old one. Smaller defaults would
+ * refuse work that fits, so this is only a warning.
  */
-export function usableHeapBytes(heapLimitBytes = maxHeapBytes(), flags?: string): number {
+export function smallHeapWarning(heapLimitBytes = maxHeapBytes(), flags?: string): string | undefined {
   const oldBytes = oldGenerationLimit(heapLimitBytes, flags);
-  return Math.min(
-    heapLimitBytes,
-    Math.max(oldBytes + SMALL_YOUNG_BYTES, Math.ceil(oldBytes / (1 - YOUNG.share))),
-  );
+  if (heapLimitBytes - oldBytes <= Math.max(oldBytes, SEMI_SPACES * SMALL_SEMI_SPACE_MIB * MIB))
+    return undefined;
+  return `The default byte limits can exhaust this heap under overload, because its young generation is larger than --max-old-space-size. Start Node.js with --max-semi-space-size=${SMALL_SEMI_SPACE_MIB}, or with a larger heap.`;
 }
 
 /** V8 reports only the sum of both generations. With `--max-old-space-size=128`, that is 176 MiB or more. */

@@ -6,11 +6,12 @@ import { freePort } from "../../support/network/free-port.ts";
 const HEAP_MIB = 96;
 
 /** Runs a program with default limits and a small heap. It fails if the heap runs out. */
-async function run(program: string): Promise<Record<string, number>> {
+async function run(program: string, semiSpaceMib = 16): Promise<Record<string, number>> {
   const source = `
     import { getHeapSpaceStatistics } from "node:v8";
     import { defineObject, embeddedBus, startNode } from "rollcall";
-    const logger = { debug() {}, info() {}, warn() {}, error() {} };
+    const warnings = [];
+    const logger = { debug() {}, info() {}, warn: (_fields, text) => warnings.length < 10 && warnings.push(text), error() {} };
     const node = await startNode({ cluster: "small", bus: embeddedBus({ port: ${await freePort()} }), logger });
     const turn = () => new Promise(setImmediate);
     const stuck = node.spawn(() => new Promise(() => {}));
@@ -20,9 +21,16 @@ async function run(program: string): Promise<Record<string, number>> {
       dropped: node.stats().messages.mailboxFull, heap: process.memoryUsage().heapUsed / 2 ** 20 / ${HEAP_MIB}, pages: pages(), ...more })));
     ${program}
     await node.stop();`;
-  const flags = [`--max-old-space-size=${HEAP_MIB}`, "--expose-gc", "--input-type=module", "--eval", source];
+  const sizes = [`--max-old-space-size=${HEAP_MIB}`, `--max-semi-space-size=${semiSpaceMib}`];
+  const flags = [...sizes, "--expose-gc", "--input-type=module", "--eval", source];
   return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
+
+test("a node warns of a young generation that is larger than the old one, and names the flag", async () => {
+  const program = `report({ advised: warnings.filter((text) => text.includes("--max-semi-space-size=16")).length });`;
+  expect(await run(program, 64)).toMatchObject({ advised: 1 });
+  expect(await run(program, 16)).toMatchObject({ advised: 0 });
+});
 
 test("a mailbox drops no messages when its queued Buffers total twice the heap size", async () => {
   const program =

@@ -13,7 +13,7 @@ import {
   containerBytes,
   OldGeneration,
   oldGenerationLimit,
-  usableHeapBytes,
+  smallHeapWarning,
 } from "../../../../src/kernel/memory/process-memory.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { parseOptions } from "../../../../src/node/options.ts";
@@ -173,12 +173,13 @@ test.each([
 });
 
 test.each([
-  ["a small heap of Node.js 20", "--max-old-space-size=96", 144, 144],
-  ["a small heap of Node.js 24", "--max-old-space-size=96", 288, 144],
-  ["a large heap of Node.js 20", "--max-old-space-size=4096", 4_144, 4_144],
-  ["a heap that V8 has sized", "", 4_288, 4_288],
-])("the default limits derive from the usable part of %s", (_label, flags, heapMib, usableMib) => {
-  expect(usableHeapBytes(heapMib * MIB, flags)).toBe(usableMib * MIB);
+  ["a small heap of Node.js 24", "--max-old-space-size=96", 288, true],
+  ["that heap with the advised flag", "--max-old-space-size=96 --max-semi-space-size=16", 144, false],
+  ["a larger heap of Node.js 24", "--max-old-space-size=256", 448, false],
+  ["a tiny heap of Node.js 20", "--max-old-space-size=32", 80, false],
+  ["a heap that V8 has sized", "", 4_288, false],
+])("the warning of a large young generation, for %s", (_label, flags, heapMib, warns) => {
+  expect(smallHeapWarning(heapMib * MIB, flags) !== undefined).toBe(warns);
 });
 
 test.each([

@@ -51,15 +51,18 @@ test.each(JOBS)("M2: nodes with jobs of %i ms (%s) suspect nobody, and keep thei
   }),
 );
 
-test.each(JOBS)("M2: a node with jobs of %i ms (%s) notices a killed and a frozen peer", (jobMs, position) =>
-  whileBusy([jobMs, position], async ([busy, killed, frozen], sim) => {
-    const isGone = ({ id }: ClusterNode) => !busy.nodes().some((node) => node.id === id);
-    sim.kill(killed);
-    await sim.eventually(() => isGone(killed), { withinMs: 3_000 + 8 * jobMs });
-    sim.pause(frozen);
-    await sim.eventually(() => isGone(frozen), { withinMs: 10_000 + 8 * jobMs });
-    sim.resume(frozen);
-  }),
+test.each(JOBS)(
+  "M2: a node with jobs of %i ms (%s) notices a killed and a frozen peer",
+  { tags: "slow" },
+  (jobMs, position) =>
+    whileBusy([jobMs, position], async ([busy, killed, frozen], sim) => {
+      const isGone = ({ id }: ClusterNode) => !busy.nodes().some((node) => node.id === id);
+      sim.kill(killed);
+      await sim.eventually(() => isGone(killed), { withinMs: 3_000 + 8 * jobMs });
+      sim.pause(frozen);
+      await sim.eventually(() => isGone(frozen), { withinMs: 10_000 + 8 * jobMs });
+      sim.resume(frozen);
+    }),
 );
 
 test.each(JOBS)("a node with jobs of %i ms (%s) gets a free lock within eight jobs", (jobMs, position) =>
@@ -76,45 +79,54 @@ test.each(JOBS)("C3: a node with jobs of %i ms (%s) finds that a strict name is 
   }),
 );
 
-test.each(JOBS)("C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones", (jobMs, position) =>
-  whileBusy([jobMs, position], async ([busy, ...others], sim) => {
-    let isOver = false;
-    const rivals = [...others, ...others].map(async (idle) => {
-      while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(600), { timeoutMs: 60_000 });
-    });
-    const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 4_000 + 8 * jobMs });
-    for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
-    isOver = true;
-    await Promise.all(rivals);
-  }),
+test.each(JOBS)(
+  "C5: a waiter with jobs of %i ms (%s) is not overtaken by idle ones",
+  { tags: "slow" },
+  (jobMs, position) =>
+    whileBusy([jobMs, position], async ([busy, ...others], sim) => {
+      let isOver = false;
+      const rivals = [...others, ...others].map(async (idle) => {
+        while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(600), { timeoutMs: 60_000 });
+      });
+      const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 4_000 + 8 * jobMs });
+      for (let round = 0; round < 3; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
+      isOver = true;
+      await Promise.all(rivals);
+    }),
 );
 
-test.each(JOBS)("C5: requests keep their order beside a waiter with jobs of %i ms (%s)", (jobMs, position) =>
-  whileBusy([jobMs, position], async ([busy, ...idle], sim) => {
-    const options = { timeoutMs: 60_000 };
-    const lease = await idle[0].strictNames.register("x", idle[0].spawn());
-    await betweenJobs(busy, () => void busy.strictNames.withLock("x", () => {}, options).catch(() => {}));
-    await sim.sleep(4 * jobMs + 50);
-    await lease.release();
-    const order: number[] = [];
-    for (const [index, node] of [...idle, ...idle, ...idle].entries()) {
-      void node.strictNames.withLock("x", () => order.push(index), options).catch(() => {});
-      await sim.sleep(110);
-    }
-    await sim.eventually(() => order.length === 6);
-    expect(order).toEqual([0, 1, 2, 3, 4, 5]);
-  }),
+test.each(JOBS)(
+  "C5: requests keep their order beside a waiter with jobs of %i ms (%s)",
+  { tags: "slow" },
+  (jobMs, position) =>
+    whileBusy([jobMs, position], async ([busy, ...idle], sim) => {
+      const options = { timeoutMs: 60_000 };
+      const lease = await idle[0].strictNames.register("x", idle[0].spawn());
+      await betweenJobs(busy, () => void busy.strictNames.withLock("x", () => {}, options).catch(() => {}));
+      await sim.sleep(4 * jobMs + 50);
+      await lease.release();
+      const order: number[] = [];
+      for (const [index, node] of [...idle, ...idle, ...idle].entries()) {
+        void node.strictNames.withLock("x", () => order.push(index), options).catch(() => {});
+        await sim.sleep(110);
+      }
+      await sim.eventually(() => order.length === 6);
+      expect(order).toEqual([0, 1, 2, 3, 4, 5]);
+    }),
 );
 
-test.each(JOBS)("a node with jobs of %i ms (%s) sees the release of a watched strict name", (...job) =>
-  whileBusy(job, async ([busy, idle], sim) => {
-    const lease = await idle.strictNames.register("x", idle.spawn());
-    const watch = await betweenJobs(busy, () => busy.strictNames.watch("x"));
-    await sim.eventually(() => busy.strictNames.whereis("x") !== undefined);
-    await lease.release();
-    await sim.eventually(() => busy.strictNames.whereis("x") === undefined, { withinMs: 60_000 });
-    await watch.return?.();
-  }),
+test.each(JOBS)(
+  "a node with jobs of %i ms (%s) sees the release of a watched strict name",
+  { tags: "slow" },
+  (...job) =>
+    whileBusy(job, async ([busy, idle], sim) => {
+      const lease = await idle.strictNames.register("x", idle.spawn());
+      const watch = await betweenJobs(busy, () => busy.strictNames.watch("x"));
+      await sim.eventually(() => busy.strictNames.whereis("x") !== undefined);
+      await lease.release();
+      await sim.eventually(() => busy.strictNames.whereis("x") === undefined, { withinMs: 60_000 });
+      await watch.return?.();
+    }),
 );
 
 test("sends to a full service wait for its busy node", () =>
@@ -127,7 +139,7 @@ test("sends to a full service wait for its busy node", () =>
     await sim.eventually(() => ran === 5, { withinMs: 60_000 });
   }));
 
-test("a busy successor gets the state of a strict singleton", () =>
+test("a busy successor gets the state of a strict singleton", { tags: "slow" }, () =>
   whileBusy([2_500, "beforeEndOfTurn"], async ([busy, idle], sim) => {
     const received: unknown[] = [];
     const run = (node: ClusterNode) =>
@@ -146,7 +158,8 @@ test("a busy successor gets the state of a strict singleton", () =>
     await idle.drain();
     await sim.eventually(() => received.length === 2);
     expect(received).toEqual([undefined, "state"]);
-  }));
+  }),
+);
 
 test("C5: a waiter does not time out while it leaves a free lock to a busy node", () =>
   whileBusy([1_000, "beforeEndOfTurn"], async ([busy, idle], sim) => {
@@ -256,7 +269,7 @@ test("a busy node does not warn that a healthy store has never answered", async 
   expect(logger.warn.mock.calls.map(([, message]) => message).join()).not.toContain("never answered");
 });
 
-test("a node keeps its strict names while the sources of many streams compute", () =>
+test("a node keeps its strict names while the sources of many streams compute", { tags: "slow" }, () =>
   simulate({
     seeds: 1,
     async workload(sim) {
@@ -276,4 +289,5 @@ test("a node keeps its strict names while the sources of many streams compute", 
       await sim.eventually(() => ended === 500, { withinMs: 120_000 });
       expect(lease.isHeld()).toBe(true);
     },
-  }));
+  }),
+);

@@ -137,7 +137,7 @@ test("a lost call that is aborted does not hold up later calls", () =>
     expect([await later, await entries()]).toEqual(["ok", [1]]);
   }));
 
-test("calls through self.object get past a lost one over a slow link", () =>
+test("calls through self.object get past a lost one over a slow link", { tags: "slow" }, () =>
   onStage(
     async ({ caller, entries, host, sim }) => {
       const Feeder = defineObject("feeder", {
@@ -163,7 +163,8 @@ test("calls through self.object get past a lost one over a slow link", () =>
       expect(await entries()).toEqual(range(30));
     },
     { delayMs: [60, 80] },
-  ));
+  ),
+);
 
 /** Loses the replies to the calls that `begin` makes, and then has the caller notice that. */
 async function loseReplies({ caller, host, sim }: Stage, begin: () => Promise<string>[], forMs = 300) {
@@ -175,16 +176,17 @@ async function loseReplies({ caller, host, sim }: Stage, begin: () => Promise<st
   return Promise.all(results);
 }
 
-test("a call whose error was lost does not run again behind a later call", () =>
+test("a call whose error was lost does not run again behind a later call", { tags: "slow" }, () =>
   onStage(async (stage) => {
     const { add, entries } = stage;
     expect(await loseReplies(stage, () => [add(-1), add(2)])).toEqual(["LOCKED", "ok"]);
     expect(await entries()).toEqual([2]);
     // The program's own retry is a new call.
     expect([await add(-1), await entries()]).toEqual(["ok", [2, -1]]);
-  }));
+  }),
+);
 
-test("a repeated error keeps its cause", () =>
+test("a repeated error keeps its cause", { tags: "slow" }, () =>
   onStage(async (stage) => {
     let runs = 0;
     const fail = () => {
@@ -200,7 +202,8 @@ test("a repeated error keeps its cause", () =>
       flaky.pass(),
     ];
     expect(await loseReplies(stage, begin)).toEqual(["run 1 ECONNRESET", "ok"]);
-  }));
+  }),
+);
 
 test("a call whose error was lost runs behind a later call if its object has moved", () =>
   onStage(async ({ add, caller, entries, host, other, sim }) => {

@@ -1,3 +1,4 @@
+import { deepStrictEqual } from "node:assert";
 import { EventEmitter } from "node:events";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
@@ -24,8 +25,9 @@ test.each([
 ])("a stream gives the items of %s to local and remote readers", (_what, source) =>
   inCluster(async ([a, b], sim) => {
     const stream = a.streams.spawn(source(), { lingerMs: 1_000 });
+    // `toStrictEqual` takes about a second for these buffers.
     for (const node of [a, b])
-      expect(await collect(node.streams.read(stream.pid))).toStrictEqual({ items: VALUES });
+      deepStrictEqual(await collect(node.streams.read(stream.pid)), { items: VALUES });
     await sim.sleep(2_000);
     expectNothingLeft(a, b);
   }),

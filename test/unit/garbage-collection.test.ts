@@ -457,3 +457,25 @@ test.each(["deleted", "expired"])("an HTTP session is freed once it has been %s"
     else await sim.eventually(() => a.groups.count("key") === 0);
   }),
 );
+
+// A program can end thousands of processes within half a second, so no periodic timer may keep them.
+test("a process whose call had to wait is garbage as soon as it has ended", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const play = async () => {
+        const handler = () => 1;
+        const process = node.spawn(handler);
+        await Promise.all([node.call(process, 1, LONG), node.call(process, 2, LONG)]);
+        process.exit();
+        return new WeakRef(handler);
+      };
+      const handler = await play();
+      await sim.sleep(10);
+      finishCompiling();
+      collectGarbage();
+      expect(handler.deref()).toBeUndefined();
+    },
+  }));

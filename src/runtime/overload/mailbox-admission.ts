@@ -21,7 +21,7 @@ export class MailboxAdmission<P extends Receiver> {
   #shedder: LoadShedder | undefined;
   /** The value of `started` that was last reported to the load shedder. */
   #measured = 0;
-  #isSweepDue = false;
+  #nextSweep: { cancel(): void } | undefined;
 
   constructor(host: ProcessHost<P>, process: P) {
     this.#host = host;
@@ -83,6 +83,11 @@ export class MailboxAdmission<P extends Receiver> {
     return mayBegin;
   }
 
+  /** Cancels the sweep, whose timer would keep an ended process and its handler's data in memory. */
+  close(): void {
+    this.#nextSweep?.cancel();
+  }
+
   #measure(mailbox: Mailbox, nowMs: number): void {
     this.#shedder?.started(
       nowMs,
@@ -114,10 +119,9 @@ export class MailboxAdmission<P extends Receiver> {
   }
 
   #sweepLater(mailbox: Mailbox): void {
-    if (this.#isSweepDue) return;
-    this.#isSweepDue = true;
+    if (this.#nextSweep !== undefined) return;
     const sweep = (): void => {
-      this.#isSweepDue = false;
+      this.#nextSweep = undefined;
       if (mailbox.calls === 0) return;
       this.#removeExpired(mailbox);
       // Measure here too, because behind many one-way messages a call may never reach the front.
@@ -125,6 +129,6 @@ export class MailboxAdmission<P extends Receiver> {
         this.#measure(mailbox, this.#host.nowMs());
       this.#sweepLater(mailbox);
     };
-    this.#host.after(SWEEP_MS, sweep, ALWAYS_IDLE);
+    this.#nextSweep = this.#host.after(SWEEP_MS, sweep, ALWAYS_IDLE);
   }
 }

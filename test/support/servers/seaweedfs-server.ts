@@ -1,6 +1,6 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { CreateBucketCommand, S3Client, type S3ClientConfig } from "@aws-sdk/client-s3";
+import { CreateBucketCommand, PutObjectCommand, S3Client, type S3ClientConfig } from "@aws-sdk/client-s3";
 import { freePort } from "../network/free-port.ts";
 import { placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 
@@ -8,10 +8,7 @@ import { placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 const PARTS = ["master", "volume", "filer", "s3"] as const;
 const CREDENTIALS = { accessKeyId: "id", secretAccessKey: "secret" };
 
-/**
- * A real SeaweedFS S3 server on loopback ports, with one bucket. A write may block until the server has been up for 20
- * s.
- */
+/** A real SeaweedFS S3 server on loopback ports, with one bucket. It takes up to 20 s to start. */
 export class SeaweedFsServer extends ServerProcess {
   readonly bucket = "states";
   readonly client: S3Client;
@@ -79,7 +76,16 @@ export class SeaweedFsServer extends ServerProcess {
     return [JSON.stringify({ identities: [identity] })];
   }
 
-  protected override answers(): Promise<boolean> {
+  /** The first write creates the bucket's volumes. Until it has finished, concurrent writes can fail with HTTP 500. */
+  protected override async answers(): Promise<boolean> {
+    if (!(await this.#hasBucket())) return false;
+    return this.client.send(new PutObjectCommand({ Bucket: this.bucket, Key: "ready", Body: "yes" })).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  #hasBucket(): Promise<boolean> {
     return this.client.send(new CreateBucketCommand({ Bucket: this.bucket })).then(
       () => true,
       (error: unknown) => error instanceof Error && error.name === "BucketAlreadyOwnedByYou",

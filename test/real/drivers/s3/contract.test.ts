@@ -16,7 +16,7 @@ vi.setConfig({ maxConcurrency: 16 });
 /** A small page size for the pagination test. The server's default is 1,000. */
 const PAGE_SIZE = 60;
 
-/** A store without the default deadline, which SeaweedFS exceeds during warm-up and under write contention. */
+/** A store without the default deadline, which SeaweedFS exceeds under write contention. */
 function storeWithoutDeadline(options: S3ObjectsOptions): ObjectStore {
   const store = s3Objects(options);
   const request = () => ({ timeoutMs: 600_000, signal: new AbortController().signal });
@@ -37,7 +37,6 @@ beforeAll(async () => {
 });
 afterAll(() => server?.[Symbol.asyncDispose]());
 
-// This suite runs first, while the real server warms up.
 describeObjectStore("s3Objects on the fake S3 server", async () => {
   const standIn = await S3Server.start();
   // Without random latency, a claim, which takes two requests, would succeed only when no save is running.

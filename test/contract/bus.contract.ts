@@ -166,12 +166,13 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
 
   test("concurrent liveness probes report exactly the bus subjects that have no subscriber", async () => {
     const [a, b] = await pair();
-    await b.listen("p.7");
-    for (let index = 0; index < 50; index += 1) a.connection.probe(`p.${index}`);
+    // A shared server may still have the previous test's subscription to "p.*".
+    await b.listen("many.7");
+    for (let index = 0; index < 50; index += 1) a.connection.probe(`many.${index}`);
     await eventually(() => a.noResponders.length === 49);
     expect([...a.noResponders].sort()).toEqual(
-      Array.from({ length: 50 }, (_, index) => `p.${index}`)
-        .filter((subject) => subject !== "p.7")
+      Array.from({ length: 50 }, (_, index) => `many.${index}`)
+        .filter((subject) => subject !== "many.7")
         .sort(),
     );
   });

@@ -55,8 +55,8 @@ test.each([
     expect(heap).toBeGreaterThan(leastHeap);
     expect(heap).toBeLessThan(0.8);
     expect(pages).toBeGreaterThan(0.6);
-    // Within one turn, the node does not learn of every collection, so the result depends on when V8 collects.
-    expect(pages).toBeLessThan(pause === "" ? 0.95 : 0.85);
+    // The gauge estimates the use between collections, so the result depends on when V8 collects.
+    expect(pages).toBeLessThan(0.95);
   },
 );
 

@@ -100,8 +100,8 @@ test("a join is refused if memory has become short during its callback", async (
 });
 
 test("channels fill the memory before the next collection, and leaving makes room at once", () => {
-  const budget = budgetAfterCollection(0.85);
-  budget.parts += Math.ceil((0.08 * budget.bytes) / 8_000);
+  const budget = budgetAfterCollection(0.41);
+  budget.parts += Math.ceil((0.52 * budget.bytes) / 8_000);
   report(budget, 0.921);
   expect(budget.hasRoom(0, undefined)).toBe(false);
   budget.parts = Math.ceil(0.7 * budget.parts);
@@ -120,13 +120,27 @@ test("the program's garbage refuses no join", () => {
 });
 
 test.each([
-  [0.93, 0.02, true],
-  [0.93, 0.03, false],
+  [0.93, 0.05, true],
+  [0.93, 0.06, false],
+  [0.8, 0.14, true],
+  [0.8, 0.16, false],
   [1, 0.01, true],
 ])("if the program fills %s of the memory and joins %s, another is admitted: %s", (own, joins, hasRoom) => {
   const budget = budgetAfterCollection(own);
   budget.used += joins * budget.bytes;
   report(budget, own + joins);
+  expect(budget.hasRoom(0, undefined)).toBe(hasRoom);
+});
+
+test.each([
+  [128, 0.77, true],
+  [128, 0.79, false],
+  [192, 0.89, true],
+  [192, 0.9, false],
+  [256, 0.91, true],
+])("in a heap of %i MiB that joins have filled to %s, another is admitted: %s", (heapMib, share, hasRoom) => {
+  const budget = Object.assign(budgetAfterCollection(0), { bytes: heapMib * 2 ** 20 });
+  fill(budget, share);
   expect(budget.hasRoom(0, undefined)).toBe(hasRoom);
 });
 

@@ -114,7 +114,9 @@ export class OldGeneration {
  * The default byte limits are shares of both generations, but queues and tables end up in the old one. Smaller defaults would
  * refuse work that fits, so this is only a warning.
  */
-export function smallHeapWarning(heapLimitBytes = maxHeapBytes(), flags?: string): string | undefined {
+export function smallHeapWarning(heapLimitBytes = maxHeapBytes(), flags = nodeFlags()): string | undefined {
+  // With this flag, V8 gives the young generation a small share.
+  if (/--max.heap.size/.test(flags)) return undefined;
   const oldBytes = oldGenerationLimit(heapLimitBytes, flags);
   if (heapLimitBytes - oldBytes <= Math.max(oldBytes, SEMI_SPACES * SMALL_SEMI_SPACE_MIB * MIB))
     return undefined;
@@ -122,10 +124,7 @@ export function smallHeapWarning(heapLimitBytes = maxHeapBytes(), flags?: string
 }
 
 /** V8 reports only the sum of both generations. With `--max-old-space-size=128`, that is 176 MiB or more. */
-export function oldGenerationLimit(
-  heapLimitBytes: number,
-  flags = [process.env["NODE_OPTIONS"], ...process.execArgv].join(" "),
-): number {
+export function oldGenerationLimit(heapLimitBytes: number, flags = nodeFlags()): number {
   const flagBytes = (name: string): number | undefined => {
     const [last] = [...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}=(\\d+)`, "g"))].slice(-1);
     return Number(last?.[1] ?? 0) * MIB || undefined;
@@ -141,4 +140,8 @@ export function oldGenerationLimit(
   return isStatedOtherwise
     ? Math.max(heapLimitBytes - YOUNG.bytes, heapLimitBytes / 4)
     : heapLimitBytes * (1 - YOUNG.share);
+}
+
+function nodeFlags(): string {
+  return [process.env["NODE_OPTIONS"], ...process.execArgv].join(" ");
 }

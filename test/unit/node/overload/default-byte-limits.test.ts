@@ -178,6 +178,7 @@ test.each([
   ["a larger heap of Node.js 24", "--max-old-space-size=256", 448, false],
   ["a tiny heap of Node.js 20", "--max-old-space-size=32", 80, false],
   ["a heap that V8 has sized", "", 4_288, false],
+  ["a heap whose total is set", "--max-heap-size=256", 256, false],
 ])("the warning of a large young generation, for %s", (_label, flags, heapMib, warns) => {
   expect(smallHeapWarning(heapMib * MIB, flags) !== undefined).toBe(warns);
 });

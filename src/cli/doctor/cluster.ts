@@ -114,7 +114,7 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
   }
   return warn(
     "cluster",
-    `${message} ${JSON.stringify(details)}`,
+    Object.keys(details).length === 0 ? message : `${message} ${JSON.stringify(details)}`,
     "Every node on this machine would log this.",
   );
 }

@@ -114,6 +114,9 @@ test.each([
     });
     const early = await visit(1, {});
     const guests = await Promise.all(Array.from({ length: ${guests} }, () => visit(100, ${params})));
+    // Refused frames that survived a collection count as live until the next one.
+    gc();
+    await turn();
     const late = await visit(100, { token: "x".repeat(1_000) });
     const [[news]] = await Promise.all([once(early.socket, "message"), app.to("room:0").broadcast("news", {})]);
     const isRefused = ({ statuses }) => statuses.includes("error");

@@ -144,6 +144,12 @@ test.each([
   expect(budget.hasRoom(0, undefined)).toBe(hasRoom);
 });
 
+test("large joins leave 6 MiB of a small heap to small ones", () => {
+  const budget = Object.assign(budgetAfterCollection(0), { bytes: 96 * 2 ** 20 });
+  fill(budget, 0.73);
+  expect([budget.hasRoom(8_000, undefined), budget.hasRoom(1_000, undefined)]).toEqual([false, true]);
+});
+
 test.each([
   [0.9, "ok", "ok"],
   [0.912, "error", "ok"],

@@ -138,11 +138,32 @@ test.each([
   [192, 0.89, true],
   [192, 0.9, false],
   [256, 0.91, true],
-])("in a heap of %i MiB that joins have filled to %s, another is admitted: %s", (heapMib, share, hasRoom) => {
-  const budget = Object.assign(budgetAfterCollection(0), { bytes: heapMib * 2 ** 20 });
-  fill(budget, share);
-  expect(budget.hasRoom(0, undefined)).toBe(hasRoom);
-});
+])(
+  "in a heap of %i MiB that parameters have filled to %s, more are admitted: %s",
+  (heapMib, share, hasRoom) => {
+    const budget = Object.assign(budgetAfterCollection(0), { bytes: heapMib * 2 ** 20 });
+    fill(budget, share);
+    expect(budget.hasRoom(1_000, undefined)).toBe(hasRoom);
+  },
+);
+
+test.each([
+  [0, 0.8],
+  [1_000, 0.33],
+  [8_000, 0.24],
+])(
+  "a small heap admits joins of %i bytes until it is nearly full, while parameters take %s of it",
+  (bytes, paramsShare) => {
+    const hasRoom = [0.91, 0.93].map((share) => {
+      const budget = Object.assign(budgetAfterCollection(0), { bytes: 128 * 2 ** 20 });
+      budget.used = paramsShare * budget.bytes;
+      budget.parts = 10_000;
+      report(budget, share);
+      return budget.hasRoom(bytes, undefined);
+    });
+    expect(hasRoom).toEqual([true, false]);
+  },
+);
 
 test("large joins leave 6 MiB of a small heap to small ones", () => {
   const budget = Object.assign(budgetAfterCollection(0), { bytes: 96 * 2 ** 20 });

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { type ClusterNode, defineObject, defineService } from "../../../../src/index.ts";
 import { type Simulation, simulate } from "../../../../src/testing.ts";
 import { collect, counted, inCluster, ticks } from "./cluster.ts";
@@ -143,10 +143,62 @@ async function lastServedSecond(work: Work, type: typeof Chat, deadlineMs: numbe
 test.each([
   ["until the drain's reserve", Chat, 30_000, 28],
   ["until 20 s before the deadline if a type has an onStop", Hooked, 45_000, 25],
-  ["for at least 10 s if a type has an onStop", Hooked, 20_000, 10],
+  ["until the reserve of a short drain", Chat, 10_000, 8],
+  ["for 10 s if a type has an onStop", Hooked, 22_000, 10],
+  ["for less than 10 s if an onStop would not get 12 s", Hooked, 15_000, 3],
+  ["for a tenth of a short drain if a type has an onStop", Hooked, 10_000, 1],
 ])("last hosts serve a running source %s", { tags: "slow" }, async (_when, type, deadlineMs, second) => {
   for (const nodes of [1, 2]) expect(await lastServedSecond(inSource, type, deadlineMs, nodes)).toBe(second);
 });
+
+test.each([
+  [6_000, 8_000, 0],
+  [9_000, 15_000, 0],
+  [6_000, 8_000, 1],
+])(
+  "beside an endless source, an onStop of %i ms fits a drain of %i ms (on node %i)",
+  async (stopMs, deadlineMs, index) => {
+    await simulate({
+      seeds: 1,
+      nodes: index + 1,
+      options: { logger },
+      async workload(sim) {
+        const [node, other] = [sim.nodes[0], sim.nodes[index]] as [ClusterNode, ClusterNode];
+        const stopped = vi.fn();
+        const Room = defineObject("room", {
+          state: () => 0,
+          calls,
+          onStop: () => sim.sleep(stopMs).then(stopped),
+        });
+        other.host(Room);
+        node.host(Chat);
+        node.serve(Archive);
+        node.singleton("index", () => ({ handle: () => "saved" }));
+        await sim.sleep(2_000);
+        await node.object(Room, "lobby").save();
+        inSource(node, never);
+        await Promise.all(sim.nodes.map((each) => each.drain({ deadlineMs, acceptMs: 1_000 })));
+        expect(stopped).toHaveBeenCalledOnce();
+      },
+    });
+  },
+);
+
+test("beside an endless source, a singleton's slow stop fits a short drain", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    options: { logger },
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const stopped = vi.fn();
+      node.singleton("index", () => ({ stop: () => sim.sleep(6_000).then(stopped) }));
+      await sim.sleep(2_000);
+      inSource(node, never);
+      await node.drain({ deadlineMs: 8_000, acceptMs: 1_000 });
+      expect(stopped).toHaveBeenCalledOnce();
+    },
+  }));
 
 test("a last host serves a handler for only 10 s, whatever the deadline", async () => {
   expect(await lastServedSecond(inHandler, Chat, 120_000, 1)).toBe(10);

@@ -13,7 +13,7 @@ export interface QueuedItem {
   done(reply: LeaseReply | undefined, index: number): void;
 }
 
-interface Batch {
+export interface Batch {
   readonly kind: NamesKind;
   readonly number: number;
   /** When the first item was queued. */

@@ -148,6 +148,22 @@ describe("passwords and permissions", () => {
     expect([...a.peer.calls, ...b.peer.calls].filter((call) => call.startsWith("failed"))).toEqual([]);
   });
 
+  test("a Redis user's password can be rotated while leases are held", async () => {
+    const server = await fixture.server();
+    const setUser = (...rules: string[]) => server.ask("ACL", "SETUSER", "rollcall", ...rules);
+    const urlWith = (password: string) => `redis://rollcall:${password}@127.0.0.1:${server.port}`;
+    await setUser("on", ">old", "~*", ...COMMANDS.trim().split(/\s+/));
+    const before = await fixture.member(redisLeases(urlWith("old")), "a");
+    await before.take("x");
+    await setUser(">new");
+    const after = await fixture.member(redisLeases(urlWith("new")), "b");
+    await after.take("y");
+    expect(await before.renew()).toMatchObject({ kind: "kept" });
+    await setUser("<old");
+    expect(await after.renew()).toMatchObject({ kind: "kept" });
+    expect(await fixture.warningOf(urlWith("old"))).toContain("WRONGPASS");
+  });
+
   test("the warning for a missing Redis permission names the command", async () => {
     const server = await fixture.server();
     await server.ask("ACL", "SETUSER", "weak", "on", `>${SECRET}`, "~*", "+@all", "-info");

@@ -67,6 +67,22 @@ test.each([
   });
 });
 
+test.each([
+  ["without an onStop", Chat, 10_000, 5_000],
+  ["in the first tenth of a short drain", Hooked, 10_000, 500],
+  ["after the onStop hooks", Hooked, 30_000, 25_000],
+])("a source can use a local service near the deadline, %s", (_when, type, deadlineMs, afterMs) =>
+  inCluster(async ([node], sim) => {
+    const saved = vi.fn();
+    node.host(type);
+    node.serve(Archive);
+    await node.object(type, "ann").save();
+    inSource(node, () => sim.sleep(afterMs).then(() => node.service(Archive).save().then(saved)));
+    await node.drain({ deadlineMs });
+    expect(saved).toHaveBeenCalledWith("saved");
+  }),
+);
+
 test("a drain gives a new stream 2 s for its first reader", () =>
   inCluster(async ([a, b, c], sim) => {
     const { pid } = a.streams.spawn([1, 2]);
@@ -152,37 +168,63 @@ test.each([
 });
 
 test.each([
-  [6_000, 8_000, 0],
-  [9_000, 15_000, 0],
-  [6_000, 8_000, 1],
+  [6_000, [8_000]],
+  [9_000, [15_000]],
+  [6_000, [8_000, 8_000]],
+  [6_000, [30_000, 8_000]],
 ])(
-  "beside an endless source, an onStop of %i ms fits a drain of %i ms (on node %i)",
-  async (stopMs, deadlineMs, index) => {
+  "beside an endless source, the last node's onStop of %i ms fits drains of %j ms",
+  async (stopMs, deadlines) => {
     await simulate({
       seeds: 1,
-      nodes: index + 1,
+      nodes: deadlines.length,
       options: { logger },
       async workload(sim) {
-        const [node, other] = [sim.nodes[0], sim.nodes[index]] as [ClusterNode, ClusterNode];
+        const [node, last] = [sim.nodes[0], sim.nodes.at(-1)] as [ClusterNode, ClusterNode];
         const stopped = vi.fn();
         const Room = defineObject("room", {
           state: () => 0,
           calls,
           onStop: () => sim.sleep(stopMs).then(stopped),
         });
-        other.host(Room);
+        last.host(Room);
         node.host(Chat);
-        node.serve(Archive);
-        node.singleton("index", () => ({ handle: () => "saved" }));
+        if (deadlines[0] === deadlines.at(-1)) node.singleton("index", () => ({ handle: () => "saved" }));
         await sim.sleep(2_000);
         await node.object(Room, "lobby").save();
         inSource(node, never);
-        await Promise.all(sim.nodes.map((each) => each.drain({ deadlineMs, acceptMs: 1_000 })));
+        const drains = sim.nodes.map((each, at) =>
+          each.drain({ deadlineMs: deadlines[at] ?? 0, acceptMs: 1_000 }),
+        );
+        await drains.at(-1);
         expect(stopped).toHaveBeenCalledOnce();
+        await Promise.all(drains);
       },
     });
   },
 );
+
+test("beside a source that keeps a local service busy, a slow onStop fits a short drain", () =>
+  inCluster(
+    async ([node], sim) => {
+      const stopped = vi.fn();
+      const Room = defineObject("room", {
+        state: () => 0,
+        calls,
+        onStop: () => sim.sleep(6_000).then(stopped),
+      });
+      const Feed = defineService("feed", { calls: { next: () => sim.sleep(50) } });
+      node.host(Room);
+      node.serve(Feed);
+      await node.object(Room, "lobby").save();
+      inSource(node, async () => {
+        for (;;) await node.service(Feed).next();
+      });
+      await node.drain({ deadlineMs: 8_000 });
+      expect(stopped).toHaveBeenCalledOnce();
+    },
+    { logger },
+  ));
 
 test("beside an endless source, a singleton's slow stop fits a short drain", () =>
   simulate({

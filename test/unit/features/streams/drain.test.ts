@@ -67,21 +67,21 @@ test.each([
   });
 });
 
-test.each([
-  ["without an onStop", Chat, 10_000, 5_000],
-  ["in the first tenth of a short drain", Hooked, 10_000, 500],
-  ["after the onStop hooks", Hooked, 30_000, 25_000],
-])("a source can use a local service near the deadline, %s", (_when, type, deadlineMs, afterMs) =>
-  inCluster(async ([node], sim) => {
-    const saved = vi.fn();
-    node.host(type);
-    node.serve(Archive);
-    await node.object(type, "ann").save();
-    inSource(node, () => sim.sleep(afterMs).then(() => node.service(Archive).save().then(saved)));
-    await node.drain({ deadlineMs });
-    expect(saved).toHaveBeenCalledWith("saved");
-  }),
-);
+test("a source can use its node's service until the deadline, also while the objects stop", () =>
+  inCluster(
+    async ([node], sim) => {
+      let saves = 0;
+      node.host(Hooked, { store: sim.objects });
+      node.serve(Archive);
+      await node.object(Hooked, "ann").save();
+      inSource(node, async () => {
+        for (; saves < 500; saves += 1) await sim.sleep(5).then(() => node.service(Archive).save());
+      });
+      await node.drain({ deadlineMs: 5_000 });
+      expect(saves).toBe(500);
+    },
+    { logger },
+  ));
 
 test("a drain gives a new stream 2 s for its first reader", () =>
   inCluster(async ([a, b, c], sim) => {
@@ -204,27 +204,32 @@ test.each([
   },
 );
 
-test("beside a source that keeps a local service busy, a slow onStop fits a short drain", () =>
-  inCluster(
-    async ([node], sim) => {
-      const stopped = vi.fn();
-      const Room = defineObject("room", {
-        state: () => 0,
-        calls,
-        onStop: () => sim.sleep(6_000).then(stopped),
-      });
-      const Feed = defineService("feed", { calls: { next: () => sim.sleep(50) } });
-      node.host(Room);
-      node.serve(Feed);
-      await node.object(Room, "lobby").save();
-      inSource(node, async () => {
-        for (;;) await node.service(Feed).next();
-      });
-      await node.drain({ deadlineMs: 8_000 });
-      expect(stopped).toHaveBeenCalledOnce();
-    },
-    { logger },
-  ));
+test.each([0, 1])(
+  "beside a source that keeps a service busy, a slow onStop on node %i fits a short drain",
+  (index) =>
+    inCluster(
+      async (nodes, sim) => {
+        const [node, host] = [nodes[0], nodes[index]] as [ClusterNode, ClusterNode];
+        const stopped = vi.fn();
+        const Room = defineObject("room", {
+          state: () => 0,
+          calls,
+          onStop: () => sim.sleep(6_000).then(stopped),
+        });
+        const Feed = defineService("feed", { calls: { next: () => sim.sleep(50) } });
+        host.host(Room);
+        node.host(Chat);
+        node.serve(Feed);
+        await host.object(Room, "lobby").save();
+        inSource(node, async () => {
+          for (;;) await node.service(Feed).next();
+        });
+        await Promise.all(nodes.map((each) => each.drain({ deadlineMs: 8_000 })));
+        expect(stopped).toHaveBeenCalledOnce();
+      },
+      { logger },
+    ),
+);
 
 test("beside an endless source, a singleton's slow stop fits a short drain", () =>
   simulate({

@@ -247,6 +247,24 @@ test("beside an endless source, a singleton's slow stop fits a short drain", () 
     },
   }));
 
+test("beside an endless source, a singleton's stop of 9 s can call objects in a drain of 35 s", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    options: { logger },
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const saved = vi.fn();
+      node.host(Hooked);
+      const stop = () => sim.sleep(9_000).then(() => node.object(Hooked, "ann").save().then(saved));
+      node.singleton("index", () => ({ stop }));
+      await sim.sleep(2_000);
+      inSource(node, never);
+      await node.drain({ deadlineMs: 35_000, acceptMs: 1_000 });
+      expect(saved).toHaveBeenCalledOnce();
+    },
+  }));
+
 test("a last host serves a handler for only 10 s, whatever the deadline", async () => {
   expect(await lastServedSecond(inHandler, Chat, 120_000, 1)).toBe(10);
 });

@@ -57,6 +57,7 @@ const NOT_QUICK = [
   "unit/cli/interrupts.",
   "unit/cluster/",
   "unit/documented-limits.",
+  "unit/documented-metrics.",
   "unit/drivers/jetstream/",
   "unit/examples/",
   "unit/features/objects/backlog-isolation.",

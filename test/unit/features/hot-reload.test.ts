@@ -122,7 +122,7 @@ describe.each([false, true])("a replaced object type (stored: %s)", (isStored) =
     stop.abort();
   });
 
-  test("fires a distant alarm with the new code", async () => {
+  test("fires a distant alarm with the new code", { tags: "slow" }, async () => {
     const { cluster, counter, load } = await setUp(isStored);
     const rings: string[] = [];
     load("without onAlarm");

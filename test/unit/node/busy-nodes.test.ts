@@ -122,17 +122,20 @@ test.each(JOBS)(
 );
 
 // These jobs are too short to count as busy, but two of them outlast a reservation.
-test.each([170, 185, 199])("C5: a waiter with jobs of %i ms is not starved by an idle one", (jobMs) =>
-  whileBusy([jobMs, "beforeEndOfTurn"], async ([busy, idle], sim) => {
-    let isOver = false;
-    const rival = (async () => {
-      while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(20));
-    })();
-    const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 5 * jobMs });
-    for (let round = 0; round < 5; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
-    isOver = true;
-    await rival;
-  }),
+test.each([170, 185, 199])(
+  "C5: a waiter with jobs of %i ms is not starved by an idle one",
+  { tags: "slow" },
+  (jobMs) =>
+    whileBusy([jobMs, "beforeEndOfTurn"], async ([busy, idle], sim) => {
+      let isOver = false;
+      const rival = (async () => {
+        while (!isOver) await idle.strictNames.withLock("x", () => sim.sleep(20));
+      })();
+      const lock = () => busy.strictNames.withLock("x", () => "held", { timeoutMs: 5 * jobMs });
+      for (let round = 0; round < 5; round += 1) expect(await betweenJobs(busy, lock)).toBe("held");
+      isOver = true;
+      await rival;
+    }),
 );
 
 test.each(JOBS)(

@@ -80,7 +80,7 @@ test("a listener's errors do not hide another's", async () => {
   expect(texts).toEqual([...FIRST_FIVE, "payout"]);
 });
 
-test("each failing job of a family gets a line", async () => {
+test("each failing job of a family gets a line", { tags: "slow" }, async () => {
   const keys = numbers(30).map(String);
   const texts = await loggedBy(async (node, sleep) => {
     node.singletons("sync", ({ key }) => fail(key), { keys: () => keys });

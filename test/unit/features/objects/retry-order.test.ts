@@ -81,26 +81,29 @@ test.each(Object.keys(CUTS))("retried calls keep their order if %s", (cut) =>
 test.each([
   ["short", [0.2, 10]],
   ["longer than the retry interval", [100, 150]],
-])("calls without an id and sends stay behind a lost call, with round trips that are %s", (_, delayMs) =>
-  onStage(
-    async ({ add, caller, entries, host, sim }) => {
-      sim.deafen(caller, host);
-      const results = [add(0)];
-      await sim.sleep(200);
-      sim.heal();
-      for (const entry of range(100).slice(1)) {
-        if (entry % 2 === 0) results.push(add(entry, { hasId: false }));
-        else caller.send({ object: "log", key: "x" }, { call: "add", args: [entry] });
-        await sim.sleep(20);
-      }
-      // The stream of later calls must not keep the retry from succeeding.
-      expect((await entries()).length).toBeGreaterThan(0);
-      expect(new Set(await Promise.all(results))).toEqual(new Set(["ok"]));
-      await sim.eventually(async () => (await entries()).length === 100);
-      expect(await entries()).toEqual(range(100));
-    },
-    { delayMs },
-  ),
+])(
+  "calls without an id and sends stay behind a lost call, with round trips that are %s",
+  { tags: "slow" },
+  (_, delayMs) =>
+    onStage(
+      async ({ add, caller, entries, host, sim }) => {
+        sim.deafen(caller, host);
+        const results = [add(0)];
+        await sim.sleep(200);
+        sim.heal();
+        for (const entry of range(100).slice(1)) {
+          if (entry % 2 === 0) results.push(add(entry, { hasId: false }));
+          else caller.send({ object: "log", key: "x" }, { call: "add", args: [entry] });
+          await sim.sleep(20);
+        }
+        // The stream of later calls must not keep the retry from succeeding.
+        expect((await entries()).length).toBeGreaterThan(0);
+        expect(new Set(await Promise.all(results))).toEqual(new Set(["ok"]));
+        await sim.eventually(async () => (await entries()).length === 100);
+        expect(await entries()).toEqual(range(100));
+      },
+      { delayMs },
+    ),
 );
 
 test("a backlog of sends gets past a lost one over a narrow link", { tags: "slow" }, () =>

@@ -67,21 +67,25 @@ test.each([
   });
 });
 
-test("a source can use its node's service until the deadline, also while the objects stop", () =>
-  inCluster(
-    async ([node], sim) => {
-      let saves = 0;
-      node.host(Hooked, { store: sim.objects });
-      node.serve(Archive);
-      await node.object(Hooked, "ann").save();
-      inSource(node, async () => {
-        for (; saves < 500; saves += 1) await sim.sleep(5).then(() => node.service(Archive).save());
-      });
-      await node.drain({ deadlineMs: 5_000 });
-      expect(saves).toBe(500);
-    },
-    { logger },
-  ));
+test(
+  "a source can use its node's service until the deadline, also while the objects stop",
+  { tags: "slow" },
+  () =>
+    inCluster(
+      async ([node], sim) => {
+        let saves = 0;
+        node.host(Hooked, { store: sim.objects });
+        node.serve(Archive);
+        await node.object(Hooked, "ann").save();
+        inSource(node, async () => {
+          for (; saves < 500; saves += 1) await sim.sleep(5).then(() => node.service(Archive).save());
+        });
+        await node.drain({ deadlineMs: 5_000 });
+        expect(saves).toBe(500);
+      },
+      { logger },
+    ),
+);
 
 test("a drain gives a new stream 2 s for its first reader", () =>
   inCluster(async ([a, b, c], sim) => {
@@ -174,6 +178,7 @@ test.each([
   [6_000, [30_000, 8_000]],
 ])(
   "beside an endless source, the last node's onStop of %i ms fits drains of %j ms",
+  { tags: "slow" },
   async (stopMs, deadlines) => {
     await simulate({
       seeds: 1,
@@ -206,6 +211,7 @@ test.each([
 
 test.each([0, 1])(
   "beside a source that keeps a service busy, a slow onStop on node %i fits a short drain",
+  { tags: "slow" },
   (index) =>
     inCluster(
       async (nodes, sim) => {
@@ -247,29 +253,33 @@ test("beside an endless source, a singleton's slow stop fits a short drain", () 
     },
   }));
 
-test("beside an endless source, a singleton's stop of 9 s can call objects in a drain of 35 s", () =>
-  simulate({
-    seeds: 1,
-    nodes: 1,
-    options: { logger },
-    async workload(sim) {
-      const [node] = sim.nodes as [ClusterNode];
-      const saved = vi.fn();
-      node.host(Hooked);
-      const stop = () => sim.sleep(9_000).then(() => node.object(Hooked, "ann").save().then(saved));
-      node.singleton("index", () => ({ stop }));
-      await sim.sleep(2_000);
-      inSource(node, never);
-      await node.drain({ deadlineMs: 35_000, acceptMs: 1_000 });
-      expect(saved).toHaveBeenCalledOnce();
-    },
-  }));
+test(
+  "beside an endless source, a singleton's stop of 9 s can call objects in a drain of 35 s",
+  { tags: "slow" },
+  () =>
+    simulate({
+      seeds: 1,
+      nodes: 1,
+      options: { logger },
+      async workload(sim) {
+        const [node] = sim.nodes as [ClusterNode];
+        const saved = vi.fn();
+        node.host(Hooked);
+        const stop = () => sim.sleep(9_000).then(() => node.object(Hooked, "ann").save().then(saved));
+        node.singleton("index", () => ({ stop }));
+        await sim.sleep(2_000);
+        inSource(node, never);
+        await node.drain({ deadlineMs: 35_000, acceptMs: 1_000 });
+        expect(saved).toHaveBeenCalledOnce();
+      },
+    }),
+);
 
 test("a last host serves a handler for only 10 s, whatever the deadline", async () => {
   expect(await lastServedSecond(inHandler, Chat, 120_000, 1)).toBe(10);
 });
 
-test("onNotice can call the objects of other nodes when all nodes drain", () =>
+test("onNotice can call the objects of other nodes when all nodes drain", { tags: "slow" }, () =>
   simulate({
     seeds: 3,
     setup: (node, sim) => void node.host(Chat, { store: sim.objects }),
@@ -285,7 +295,8 @@ test("onNotice can call the objects of other nodes when all nodes drain", () =>
       await Promise.all(sim.nodes.map((each) => each.drain({ acceptMs: 1_000 })));
       expect(saved).toBe(20);
     },
-  }));
+  }),
+);
 
 test("a stream that its own notice restarts does not keep the drain from its deadline", () =>
   inCluster(

@@ -79,7 +79,7 @@ function sweep<T>(sizes: readonly T[], make: (size: T) => unknown, checks = ALL)
 }
 
 describe("the codec keeps a value", () => {
-  test.each(Object.entries(KINDS))("at every length up to 600: %s", (kind, make) => {
+  test.each(Object.entries(KINDS))("at every length up to 600: %s", { tags: "slow" }, (kind, make) => {
     // A graph decodes its root like any other node, so nesting these would only double their cost.
     const checks = ["Map", "Set", "boxed string"].includes(kind) ? { survives } : WHOLE_AND_NESTED;
     expect(sweep(range(0, 600), make, checks)).toEqual([]);
@@ -115,7 +115,7 @@ describe("the codec keeps a value", () => {
     expect(sweep([length, length + 1], KINDS[kind], WHOLE)).toEqual([]);
   });
 
-  test("with more keys than a 16-bit header can count", () => {
+  test("with more keys than a 16-bit header can count", { tags: "slow" }, () => {
     expect(survives(KINDS.object(0x1_0000))).toBe(true);
   });
 

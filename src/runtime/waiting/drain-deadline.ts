@@ -1,7 +1,7 @@
 import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
 import { Deadline, type Deadlines } from "../scheduling/deadlines.ts";
 import type { RoundTrips } from "./round-trips.ts";
-import { FOR_STOP_CALLBACKS, RESERVE, STAGES } from "./stop-times.ts";
+import { RESERVE, STAGES } from "./stop-times.ts";
 
 type DrainStage = keyof typeof STAGES;
 
@@ -13,8 +13,8 @@ export class DrainDeadline {
   isSet = false;
   /** The earliest deadline of any `drain()` call, on the monotonic clock. */
   endsAtMs = Number.POSITIVE_INFINITY;
-  /** How much of the drain's end streams leave to stop callbacks. */
-  forStopCallbacksMs = 0;
+  /** The `deadlineMs` of that call. */
+  lengthMs = 0;
   readonly #clock: Clock;
   readonly #deadlines: Deadlines;
   readonly #passed = new Set<DrainStage>();
@@ -29,7 +29,7 @@ export class DrainDeadline {
   set(deadlineMs: number, roundTrips: RoundTrips): void {
     this.isSet = true;
     this.endsAtMs = monotonicNow(this.#clock) + deadlineMs;
-    this.forStopCallbacksMs = Math.min(FOR_STOP_CALLBACKS.ms, deadlineMs * FOR_STOP_CALLBACKS.share);
+    this.lengthMs = deadlineMs;
     const reserveMs = Math.min(roundTrips.waitMs(RESERVE), deadlineMs / 2);
     for (const stage of Object.keys(STAGES) as DrainStage[])
       new Deadline(this.#deadlines, () => this.#endStage(stage)).set(deadlineMs - reserveMs * STAGES[stage]);

@@ -238,6 +238,7 @@ test.each<object>([
   { awaitsStore: true },
   { isUnready: true },
   { takesProbeKey: true },
+  { hasLateSingleton: true },
   { losses: 0 },
   ...["working", "stopping", "waiting", "idle"].map((leaving) => ({ leaving })),
   ...["running", "slow"].map((onStop) => ({ onStop })),

@@ -253,26 +253,90 @@ test("beside an endless source, a singleton's slow stop fits a short drain", () 
     },
   }));
 
-test(
-  "beside an endless source, a singleton's stop of 9 s can call objects in a drain of 35 s",
+/** The first node has a singleton and runs the work. The last node hosts a type with an `onStop`. All drain. */
+async function stopsBeside(work: Work, stopMs: number, deadlineMs: number, nodes: number) {
+  const result = { saves: 0, onStopSecond: 0 };
+  await simulate({
+    seeds: 1,
+    nodes,
+    options: { logger },
+    async workload(sim) {
+      const [node, last] = [sim.nodes[0], sim.nodes.at(-1)] as [ClusterNode, ClusterNode];
+      const onStop = () => {
+        result.onStopSecond ||= Math.round((sim.nowMs - beganMs) / 1_000);
+      };
+      const save = () => sim.sleep(100).then(() => (result.saves += 1));
+      const Room = defineObject("room", { state: () => 0, calls: { open() {}, save }, onStop });
+      node.host(Chat);
+      last.host(Room);
+      node.singleton("index", () => ({
+        async stop() {
+          await sim.sleep(stopMs);
+          await node.object(Room, "lobby").save();
+          for (let sent = 0; sent < 8; sent += 1)
+            node.send({ object: "room", key: "lobby" }, { call: "save" });
+        },
+      }));
+      await sim.sleep(2_000);
+      await node.object(Room, "lobby").open();
+      work(node, never);
+      const beganMs = sim.nowMs;
+      await Promise.all(sim.nodes.map((each) => each.drain({ deadlineMs, acceptMs: 1_000 })));
+    },
+  });
+  return result;
+}
+
+test.each([
+  [9_000, 30_000, 1, 15],
+  [9_000, 30_000, 2, 15],
+  [0, 10_000, 1, 2],
+])(
+  "a singleton's stop of %i ms that a source has delayed can call and send to objects (%i ms, %i nodes)",
   { tags: "slow" },
-  () =>
-    simulate({
+  async (stopMs, deadlineMs, nodes, onStopSecond) => {
+    expect(await stopsBeside(inSource, stopMs, deadlineMs, nodes)).toEqual({ saves: 9, onStopSecond });
+  },
+);
+
+test.each([
+  ["a source", 30_000, 15, inSource],
+  ["a source", 20_000, 12, inSource],
+  ["a handler", 30_000, 10, inHandler],
+])(
+  "after %s, a singleton's hung stop in a drain of %i ms delays onStop until second %i",
+  { tags: "slow" },
+  async (_what, deadlineMs, second, work) => {
+    expect((await stopsBeside(work, 60_000, deadlineMs, 2)).onStopSecond).toBe(second);
+  },
+);
+
+test.each([
+  [Chat, 30_000, 5],
+  [Chat, 15_000, 3],
+  [Hooked, 25_000, 5],
+  [Hooked, 20_000, 2],
+])(
+  "a singleton stays for a source for 5 s, or less if stop callbacks need the time (%#)",
+  { tags: "slow" },
+  async (type, deadlineMs, second) => {
+    await simulate({
       seeds: 1,
       nodes: 1,
       options: { logger },
       async workload(sim) {
         const [node] = sim.nodes as [ClusterNode];
-        const saved = vi.fn();
-        node.host(Hooked);
-        const stop = () => sim.sleep(9_000).then(() => node.object(Hooked, "ann").save().then(saved));
+        const stop = vi.fn((): number => Math.round((sim.nowMs - beganMs) / 1_000));
+        node.host(type);
         node.singleton("index", () => ({ stop }));
         await sim.sleep(2_000);
         inSource(node, never);
-        await node.drain({ deadlineMs: 35_000, acceptMs: 1_000 });
-        expect(saved).toHaveBeenCalledOnce();
+        const beganMs = sim.nowMs;
+        await node.drain({ deadlineMs, acceptMs: 1_000 });
+        expect(stop).toHaveLastReturnedWith(second);
       },
-    }),
+    });
+  },
 );
 
 test("a last host serves a handler for only 10 s, whatever the deadline", async () => {

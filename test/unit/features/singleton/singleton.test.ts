@@ -205,6 +205,23 @@ test("a lease-backed singleton gets a higher fencing token and the previous stat
   expect(seen[1]?.token).toBeGreaterThan(seen[0]?.token ?? 0n);
 });
 
+test("a node that has left a singleton and joins again takes over later", async () => {
+  const { shells, start } = setUp("rejoined singleton");
+  const [a, b] = [await start("a"), await start("b")];
+  const seen: Seen[] = [];
+  const first = count(a, "counter", seen);
+  await shells.run(2_000);
+  const second = count(b, "counter", seen);
+  await shells.run(1_000);
+  await shells.until(first.leave());
+  count(a, "counter", seen);
+  await shells.run(2_000);
+  expect(seen.map(({ at }) => at)).toEqual(["a", "b"]);
+  await shells.until(second.leave());
+  await shells.run(2_000);
+  expect(seen.map(({ at }) => at)).toEqual(["a", "b", "a"]);
+});
+
 test("a node refuses to run a singleton whose lease setting differs from other nodes'", async () => {
   const { shells, start } = setUp("mixed singletons");
   const [a, b] = [await start("a"), await start("b")];

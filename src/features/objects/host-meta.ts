@@ -50,8 +50,8 @@ export interface HostMeta {
   readonly sends?: SendsStage;
   /** How long a last host has for its drain in all. Missing for nodes up to 0.5.0. */
   readonly drainMs?: number;
-  /** See `Cluster.hasLateSingleton`. Missing for nodes up to 0.8.0. */
-  readonly hasLateSingleton?: true;
+  /** See `Cluster.singletonDelayMs`. Missing if 0, and for nodes up to 0.8.0. */
+  readonly singletonDelayMs?: number;
   /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of 0.2.0. */
   readonly takesProbeKey?: true;
   /** Set if the host answers `HELD`. Missing for nodes up to 0.5.0. */
@@ -111,7 +111,6 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     awaitsStore,
     deployment,
     drainMs,
-    hasLateSingleton,
     hasServed,
     hasTogether,
     isAble,
@@ -123,6 +122,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     onStop,
     sends,
     shards,
+    singletonDelayMs,
     strict,
     takesProbeKey,
   } = meta as Partial<HostMeta>;
@@ -144,7 +144,7 @@ export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefin
     ...((onStop === "running" || onStop === "slow") && { onStop }),
     ...(sends !== undefined && SENDS_STAGES.includes(sends) && { sends }),
     ...(typeof drainMs === "number" && drainMs >= 0 && { drainMs }),
-    ...(hasLateSingleton === true && { hasLateSingleton }),
+    ...(typeof singletonDelayMs === "number" && singletonDelayMs > 0 && { singletonDelayMs }),
     ...(takesProbeKey === true && { takesProbeKey }),
   };
 }

@@ -66,7 +66,7 @@ export const NOTICE = { minMs: 500, roundTrips: 2 } as const;
 export const TOGETHER_MS = 250;
 /** A backlog leaves this long to `onStop` hooks and their saves, but at most this share of the drain. */
 export const FOR_ON_STOP = { ms: FINISH_MS + LAST_SAVE_MS, share: 0.9 } as const;
-/** The end of a drain in which a stream's source delays no stop callback: one `onStop` and the reserve, but at most this share. */
+/** The end of a drain in which a stream's source delays no `onStop`: one hook and the reserve, but at most this share. */
 export const FOR_STOP_CALLBACKS = { ms: FINISH_MS + RESERVE.minMs, share: FOR_ON_STOP.share } as const;
 /** How long a host waits for the messages that its `onStop` hooks sent. Their target may hold them back for `STOP_PAUSE_MS`. */
 export const SENDS = { minMs: 2 * STOP_PAUSE_MS, roundTrips: 6 } as const;

@@ -238,7 +238,7 @@ test.each<object>([
   { awaitsStore: true },
   { isUnready: true },
   { takesProbeKey: true },
-  { hasLateSingleton: true },
+  { singletonDelayMs: 100 },
   { losses: 0 },
   ...["working", "stopping", "waiting", "idle"].map((leaving) => ({ leaving })),
   ...["running", "slow"].map((onStop) => ({ onStop })),

@@ -237,6 +237,27 @@ test.each([0, 1])(
     ),
 );
 
+test(
+  "beside an endless source, a service call that earlier work let in can use objects",
+  { tags: "slow" },
+  () =>
+    inCluster(
+      async ([node], sim) => {
+        const save = () => sim.sleep(3_000).then(() => node.object(Hooked, "ann").save());
+        const Slow = defineService("slow", { calls: { save } });
+        node.host(Hooked);
+        node.serve(Slow);
+        await node.object(Hooked, "ann").save();
+        inSource(node, never);
+        const early = node.service(Slow).save();
+        const late = sim.sleep(2_000).then(() => node.service(Slow).save());
+        await node.drain({ deadlineMs: 10_000 });
+        expect(await Promise.all([early, late])).toEqual(["saved", "saved"]);
+      },
+      { logger },
+    ),
+);
+
 test("beside an endless source, a singleton's slow stop fits a short drain", () =>
   simulate({
     seeds: 1,
@@ -254,7 +275,7 @@ test("beside an endless source, a singleton's slow stop fits a short drain", () 
   }));
 
 /** The first node has a singleton and runs the work. The last node hosts a type with an `onStop`. All drain. */
-async function stopsBeside(work: Work, stopMs: number, deadlineMs: number, nodes: number) {
+async function stopsBeside(work: Work, stopMs: number, deadlineMs: number, nodes: number, sends = 8) {
   const result = { saves: 0, onStopSecond: 0 };
   await simulate({
     seeds: 1,
@@ -273,7 +294,7 @@ async function stopsBeside(work: Work, stopMs: number, deadlineMs: number, nodes
         async stop() {
           await sim.sleep(stopMs);
           await node.object(Room, "lobby").save();
-          for (let sent = 0; sent < 8; sent += 1)
+          for (let sent = 0; sent < sends; sent += 1)
             node.send({ object: "room", key: "lobby" }, { call: "save" });
         },
       }));
@@ -311,15 +332,21 @@ test.each([
   },
 );
 
+test("a backlog of a singleton's stop gets back only the time that a source took", {
+  tags: "slow",
+}, async () => {
+  const forOneSecond: Work = (node) => inSource(node, () => new Promise((done) => setTimeout(done, 1_000)));
+  expect((await stopsBeside(forOneSecond, 0, 30_000, 2, 200)).onStopSecond).toBe(11);
+});
+
 test.each([
-  [Chat, 30_000, 5],
-  [Chat, 15_000, 3],
-  [Hooked, 25_000, 5],
-  [Hooked, 20_000, 2],
+  [30_000, 5],
+  [24_000, 4],
+  [20_000, 2],
 ])(
-  "a singleton stays for a source for 5 s, or less if stop callbacks need the time (%#)",
+  "a singleton stays for a source for 5 s, or less if stop callbacks need the time (%i ms)",
   { tags: "slow" },
-  async (type, deadlineMs, second) => {
+  async (deadlineMs, second) => {
     await simulate({
       seeds: 1,
       nodes: 1,
@@ -327,7 +354,6 @@ test.each([
       async workload(sim) {
         const [node] = sim.nodes as [ClusterNode];
         const stop = vi.fn((): number => Math.round((sim.nowMs - beganMs) / 1_000));
-        node.host(type);
         node.singleton("index", () => ({ stop }));
         await sim.sleep(2_000);
         inSource(node, never);

@@ -339,6 +339,22 @@ test("a backlog of a singleton's stop gets back only the time that a source took
   expect((await stopsBeside(forOneSecond, 0, 30_000, 2, 200)).onStopSecond).toBe(11);
 });
 
+test("a process to which a delayed singleton's stop hands its work can use objects", { tags: "slow" }, () =>
+  inCluster(
+    async ([node], sim) => {
+      const saved = vi.fn();
+      const save = () => sim.sleep(8_000).then(() => node.object(Hooked, "ann").save().then(saved));
+      node.host(Hooked);
+      node.singleton("index", () => ({ stop: () => void inHandler(node, save) }));
+      await sim.sleep(2_000);
+      inSource(node, never);
+      await node.drain({ acceptMs: 1_000 });
+      expect(saved).toHaveBeenCalledOnce();
+    },
+    { logger },
+  ),
+);
+
 test.each([
   [30_000, 5],
   [24_000, 4],

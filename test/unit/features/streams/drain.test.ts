@@ -258,6 +258,37 @@ test(
     ),
 );
 
+test("an occasional handler does not let a source's service calls hold back onStop", { tags: "slow" }, () =>
+  inCluster(
+    async ([node], sim) => {
+      const stopped = vi.fn();
+      const Room = defineObject("room", {
+        state: () => 0,
+        calls,
+        onStop: () => sim.sleep(6_000).then(stopped),
+      });
+      const Feed = defineService("feed", { calls: { next: () => sim.sleep(1_500) } });
+      node.host(Room);
+      node.serve(Feed);
+      await node.object(Room, "lobby").save();
+      for (let source = 0; source < 10; source += 1) {
+        inSource(node, async () => {
+          for (;;) await node.service(Feed).next();
+        });
+        await sim.sleep(150);
+      }
+      const busy = node.spawn(() => sim.sleep(200));
+      const timer = setInterval(() => node.send(busy, 0), 1_000);
+      const drained = node.drain({ deadlineMs: 15_000 });
+      await sim.sleep(12_000);
+      clearInterval(timer);
+      await drained;
+      expect(stopped).toHaveBeenCalledOnce();
+    },
+    { logger },
+  ),
+);
+
 test("beside an endless source, a singleton's slow stop fits a short drain", () =>
   simulate({
     seeds: 1,

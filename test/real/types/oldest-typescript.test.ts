@@ -32,7 +32,7 @@ declare module "rollcall" {
 declare const node: ClusterNode;
 const Shards = defineService("shards", { reads: { own: ({ meta }) => meta?.shard } });
 node.service(Shards, { meta: { shard: 1 } }).own() satisfies Promise<number | undefined>;
-// @ts-expect-error
+// @ts-expect-error: the program declares shard as a number
 node.service(Shards, { meta: { shard: "1" } });
 `;
 

@@ -412,6 +412,57 @@ test.each([
   },
 );
 
+test.each([
+  ["drains later", true, false, ["fulfilled", "fulfilled", "fulfilled"]],
+  ["drains together with a last host", false, true, ["fulfilled", "rejected", "rejected"]],
+  ["drains together with a node that hosts nothing", false, false, ["rejected", "rejected", "rejected"]],
+])("what a source can use of another node that %s", { tags: "slow" }, (_when, isLater, isHost, expected) =>
+  inCluster(
+    async ([node, other], sim) => {
+      if (isHost) node.host(Hooked);
+      other.host(Chat);
+      other.serve(Archive);
+      other.singleton("index", () => ({ handle: () => "saved" }));
+      await sim.sleep(2_000);
+      let outcomes: string[] = [];
+      inSource(node, async () => {
+        await sim.sleep(3_000);
+        const uses = [
+          node.object(Chat, "ann").save(),
+          node.service(Archive).save(),
+          node.call({ name: "index" }, "save"),
+        ];
+        outcomes = (await Promise.allSettled(uses)).map(({ status }) => status);
+      });
+      const drained = node.drain({ acceptMs: 1_000 });
+      if (isLater) await drained;
+      await Promise.all([drained, other.drain({ acceptMs: 1_000 })]);
+      expect(outcomes).toEqual(expected);
+    },
+    { logger },
+  ),
+);
+
+test(
+  "a singleton stays for a source although another last host has a shorter deadline",
+  { tags: "slow" },
+  () =>
+    inCluster(
+      async ([node, other], sim) => {
+        const stop = vi.fn((): number => Math.round((sim.nowMs - beganMs) / 1_000));
+        node.host(Chat);
+        other.host(Hooked);
+        node.singleton("index", () => ({ stop }));
+        await sim.sleep(2_000);
+        inSource(node, never);
+        const beganMs = sim.nowMs;
+        await Promise.all([node.drain({ acceptMs: 1_000 }), other.drain({ deadlineMs: 10_000 })]);
+        expect(stop).toHaveLastReturnedWith(5);
+      },
+      { logger },
+    ),
+);
+
 test("a last host serves a handler for only 10 s, whatever the deadline", async () => {
   expect(await lastServedSecond(inHandler, Chat, 120_000, 1)).toBe(10);
 });

@@ -1,6 +1,5 @@
 import { InvalidArgumentError } from "./errors/errors.ts";
 import type { Random } from "./random.ts";
-import { readBase36 } from "./text/base36.ts";
 
 declare const brand: unique symbol;
 
@@ -96,7 +95,7 @@ export function isPidOnNode(pid: Pid, node: NodeId): boolean {
 }
 
 export function serialOfPid(pid: Pid): number {
-  return readBase36(pid, pid.indexOf("/") + 1, pid.length);
+  return Number.parseInt(pid.slice(pid.indexOf("/") + 1), 36);
 }
 
 /** Serials above this belong to Rollcall's private processes. A node that spawns a million a second needs three years to get here. */

@@ -178,6 +178,16 @@ test("a resolver is freed with its name", () =>
     await a.names.unregister("name");
   }));
 
+test("a listener on the signal of a lock with several names is freed", () =>
+  expectFreed(({ a, track }) =>
+    a.strictNames.withLock(["x", "y"], ({ signal }) =>
+      signal.addEventListener(
+        "abort",
+        track("listener", () => undefined),
+      ),
+    ),
+  ));
+
 test("a cancelled monitor is freed", () =>
   expectFreed(async ({ a, b, track }) => {
     for (const node of [a, b]) {

@@ -11,7 +11,7 @@ const QUOTED = /^(["'])(.*)\1$/s;
 export function readVariable(variables: EnvVariables, name: string): string | undefined {
   const text = variables[name];
   if (text === undefined || text === "") return undefined;
-  // 0.1.0 uses the cluster name untrimmed, and this node must still find its nodes.
+  // 0.9.0 uses the cluster name untrimmed, and this node must still find its nodes.
   if (name === "ROLLCALL_CLUSTER") return text;
   // A blank secret or token is an error. Treating it as unset would turn off authentication.
   if (name === "ROLLCALL_SECRET" || name === "ROLLCALL_TOKEN") return stripBomAndNewline(text);

@@ -61,7 +61,7 @@ export class LostHosts {
     this.unwatch = cluster.members.watch(groupOf(type), (event) => {
       const hosts = this.#hosts;
       const lose = (host: Pick<HostView, "meta" | "pid">): void =>
-        this.#record(host.pid, hostMetaOf(host)?.hasServed !== false);
+        this.#record(host.pid, hostMetaOf(host)?.hasServed === true);
       // A host leaves the group by itself only after it has handed its states over, which takes a host that accepts them.
       if (event.kind === "left" && event.reason.kind !== "released") lose(event.member);
       else if (!hosts.some(isAble)) known.filter((host) => hasGivenUpShards(host, hosts)).forEach(lose);
@@ -122,8 +122,7 @@ export class LostHosts {
   #mustWitness(hosts: readonly HostView[]): boolean {
     if (this.#host === undefined) return false;
     // Every listing makes some host take a shard.
-    const mayBeListed =
-      this.#host.ownsShards() || hosts.some((host) => hostMetaOf(host)?.hasServed !== false);
+    const mayBeListed = this.#host.ownsShards() || hosts.some((host) => hostMetaOf(host)?.hasServed === true);
     if (this.#isWitness && mayBeListed) return true;
     const ownHash = hashText(this.#host.pid);
     return hosts.filter(({ pid }) => hashText(pid) < ownHash).length < WITNESSES;

@@ -246,6 +246,8 @@ test.each<object>([
   const base = { shards: bitsOf([]), deployment: 0, strict: false, isStored: false, isAble: false };
   expect(hostMetaOf({ meta: { ...base, ...field, lastLoss: "not a pid" } })).toStrictEqual({
     ...base,
+    hasServed: false,
+    hasTogether: false,
     ...field,
   });
 });

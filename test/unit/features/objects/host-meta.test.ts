@@ -7,8 +7,9 @@ const base = { shards: bitsOf([0, 1_023]), deployment: 0 };
 
 test("missing or unknown fields in a hosting node's metadata are treated as unset", () => {
   const meta = { ...base, leaving: "later", onStop: "later", awaitsStore: false };
-  expect(hostMetaOf({ meta })).toStrictEqual({ ...base, strict: false, isStored: false, isAble: false });
-  const full = { ...base, strict: true, isStored: true, isAble: true, hasServed: false, hasTogether: false };
+  const unset = { strict: false, isStored: false, isAble: false, hasServed: false, hasTogether: false };
+  expect(hostMetaOf({ meta })).toStrictEqual({ ...base, ...unset });
+  const full = { ...base, strict: true, isStored: true, isAble: true, hasServed: true, hasTogether: true };
   expect(hostMetaOf({ meta: full })).toStrictEqual(full);
   for (const other of [null, { ...base, deployment: "1" }, { ...base, shards: [...base.shards] }])
     expect(hostMetaOf({ meta: other })).toBeUndefined();

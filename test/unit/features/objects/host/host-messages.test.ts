@@ -108,7 +108,6 @@ test("a host passes a due alarm on to the shard's current owner", async () => {
 test.each([
   ["warns of a peer that has none", false, [TOGETHER_DIFFERS]],
   ["does not warn of a peer that has one too", true, []],
-  ["does not warn if a peer's setting is unknown", undefined, []],
 ])("a host with a together() sharding function %s", async (_, hasTogether, expected) => {
   const { addOwner, warnings } = await setUp();
   await addOwner({ isAble: true, hasTogether });

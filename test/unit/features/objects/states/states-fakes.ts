@@ -29,6 +29,7 @@ export function hostOf(
     deployment: 0,
     isStored: true,
     isAble: true,
+    hasServed: true,
     stateVersion: 1,
     ...fields,
   };

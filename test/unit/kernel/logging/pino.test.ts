@@ -1,5 +1,5 @@
 import Fastify from "fastify";
-import { type LoggerOptions, pino } from "pino";
+import { type LoggerOptions, pino, stdSerializers } from "pino";
 import { beforeEach, expect, test, vi } from "vitest";
 import { type Logger, safeLogger } from "../../../../src/kernel/logging/logger.ts";
 import { simulate } from "../../../../src/testing.ts";
@@ -88,7 +88,7 @@ test.each([
   expect(JSON.stringify(lines)).not.toContain("hunter2");
 });
 
-test.each(["error.token", "*.token"])("pino redacts %s once, before toJSON renames it", (path) => {
+test.each(["error.token", "*.token"])("pino redacts %s once, also if toJSON renames it", (path) => {
   class LoginError extends Error {
     token = "hunter2";
     toJSON() {
@@ -100,9 +100,10 @@ test.each(["error.token", "*.token"])("pino redacts %s once, before toJSON renam
   logger.warn({ error: new LoginError("refused") }, "failed");
   logger.warn({ error: Object.assign(new Error("refused"), { token: "hunter2" }) }, "failed");
   expect(lines).toMatchObject([
-    { error: { message: "refused", credentials: "7 characters" } },
+    { error: { message: "refused" } },
     { error: { message: "refused", token: "7 characters" } },
   ]);
+  expect(JSON.stringify(lines)).not.toContain("hunter2");
 });
 
 test.each([
@@ -126,8 +127,48 @@ test.each<[string, LoggerOptions, object]>([
   expect(JSON.stringify(lines)).not.toContain("hunter2");
 });
 
-test("a censor that throws on the added fields does not cost the line", () => {
-  const censor = (value: unknown) => ({ code: (value as typeof error).code.toLowerCase() });
-  safeLogger(pino({ redact: { paths: ["error"], censor } }, stream)).warn({ error }, "failed");
-  expect(lines).toMatchObject([{ error: { code: "card" } }]);
+const request = () => ({ config: { token: "hunter2", url: "/pay" } });
+const brief = ({ message }: Error) => ({ message });
+
+test.each<[string, LoggerOptions]>([
+  ["redact", { redact: ["err.config.token"] }],
+  ["redact with remove", { redact: { paths: ["err.config"], remove: true } }],
+  ["redact beside a rule for error", { redact: ["err.config.token", "error.code"] }],
+  [
+    "redact beside a serializer for error",
+    { redact: ["err.config"], serializers: { error: stdSerializers.err } },
+  ],
+  ["redact for its own errorKey", { errorKey: "failure", redact: ["failure.config.token"] }],
+  ["serializer", { serializers: { err: brief } }],
+  [
+    "formatter",
+    { formatters: { log: (line) => (line["err"] ? { err: brief(line["err"] as Error) } : line) } },
+  ],
+])("a program's pino %s for errors also applies to Rollcall's lines", (_name, options) => {
+  const logger = safeLogger(pino(options, stream).child({}));
+  logger.warn({ error: Object.assign(new Error("failed"), request()) }, "an error");
+  logger.warn({ error: { message: "failed", ...request() } }, "a plain object");
+  expect(lines).toMatchObject([{ error: { message: "failed" } }, { error: { message: "failed" } }]);
+  expect(JSON.stringify(lines)).not.toContain("hunter2");
+});
+
+test("pino applies the rules for err and for error together, and keeps other fields", () => {
+  const thrown = Object.assign(new Error("failed"), request(), { code: "CARD" });
+  safeLogger(pino({ redact: ["err.config.token", "error.code"] }, stream)).warn({ error: thrown }, "failed");
+  expect(lines).toMatchObject([
+    { error: { code: "[Redacted]", config: { token: "[Redacted]", url: "/pay" } } },
+  ]);
+});
+
+test("pino does not print the fields of an assigned cause", () => {
+  const cause = Object.assign(new Error("refused"), request());
+  safeLogger(pino({}, stream)).warn({ error: Object.assign(new Error("failed"), { cause }) }, "failed");
+  expect(lines).toMatchObject([{ error: { stack: expect.stringContaining("Caused by: Error") } }]);
+  expect(JSON.stringify(lines)).not.toContain("hunter2");
+});
+
+test("a serializer that throws hides the error, but does not cost the line", () => {
+  const err = ({ response }: { response: { status: number } }) => ({ status: response.status });
+  safeLogger(pino({ serializers: { err } }, stream)).warn({ error }, "failed");
+  expect(lines).toMatchObject([{ msg: "failed", error: "(hidden)" }]);
 });

@@ -73,8 +73,8 @@ export function certificateNameOf({ host }: Pick<ServerAddress, "host">): string
   return host.endsWith(".") ? host.slice(0, -1) : host;
 }
 
-/** @throws AddressFault */
-function readAddress(text: string): ServerAddress {
+/** @throws InvalidAddressError */
+export function readAddress(text: string): ServerAddress {
   const trimmed = text.trim();
   const scheme = SCHEME.exec(trimmed)?.[1]?.toLowerCase();
   if (scheme !== undefined && !SCHEMES.has(scheme))

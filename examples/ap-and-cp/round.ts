@@ -79,6 +79,7 @@ async function prepare({ logger, signal }: RoundOptions): Promise<Parts> {
       name,
       bus,
       leases,
+      secret: false,
       logger,
       failureDetection: TIMES,
       resolve,

@@ -3,6 +3,7 @@ import { stripBomAndNewline } from "../text/bom-and-newline.ts";
 export type EnvVariables = Readonly<Record<string, string | undefined>>;
 
 const QUOTED = /^(["'])(.*)\1$/s;
+const SECRETS = ["ROLLCALL_SECRET", "ROLLCALL_TOKEN", "NATS_PASSWORD", "NATS_TOKEN"];
 
 /**
  * Reads an environment variable. An empty value counts as unset, because compose files and systemd units omit variables that way.
@@ -11,10 +12,8 @@ const QUOTED = /^(["'])(.*)\1$/s;
 export function readVariable(variables: EnvVariables, name: string): string | undefined {
   const text = variables[name];
   if (text === undefined || text === "") return undefined;
-  // 0.9.0 uses the cluster name untrimmed, and this node must still find its nodes.
-  if (name === "ROLLCALL_CLUSTER") return text;
   // A blank secret or token is an error. Treating it as unset would turn off authentication.
-  if (name === "ROLLCALL_SECRET" || name === "ROLLCALL_TOKEN") return stripBomAndNewline(text);
+  if (SECRETS.includes(name)) return stripBomAndNewline(text);
   return text.trim().replace(QUOTED, "$2").trim() || undefined;
 }
 

@@ -31,7 +31,7 @@ const LAST_WORD = /(?:[A-Z]?[a-z]+|[A-Z]+)$/;
 const NUMBER_PLACE = /^(?:limits\.|--|servers$)/;
 /** A secret can still land in such a place, as when two variables are swapped. So only a short word or number is shown. */
 const SHORT_WORD = /^(?:[\p{L}\p{N}\s_.,+*/"'-]{1,12}|[\d.]{1,15})$/u;
-const FILE_PLACE = /(?:File|_CREDS)$/;
+const FILE_PLACE = /(?:File|_CREDS|_NKEY)$/;
 /** A path, as opposed to the key or password that is often given in its place. */
 const FILE_PATH =
   /^(?=[~.]{0,2}\/|[a-z]:\\|.*\.(?:creds|pem|crt|key)$)(?:[a-z]:)?[\p{L}\p{N}_ .~/\\-]{1,200}$/iu;

@@ -1,9 +1,10 @@
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
-import { isDefaultBus } from "../../../src/api/bus-from-environment.ts";
 import { readEnvironment } from "../../../src/cli/environment.ts";
 import {
+  embeddedBus,
   InvalidArgumentError,
   type NodeOptions,
+  NoLeasesError,
   natsBus,
   optionsFromEnvironment,
   startNode,
@@ -75,8 +76,8 @@ test("a secret read from a file with a byte order mark equals the secret without
 });
 
 test("without environment variables, a node uses the default cluster on the embedded bus", () => {
-  const { bus, ...rest } = optionsFromEnvironment({ ROLLCALL_SECRET: "", NATS_URL: "" });
-  expect([rest, bus.kind, isDefaultBus(bus)]).toStrictEqual([{ cluster: "default" }, "embedded", true]);
+  const { bus, cluster, secret } = optionsFromEnvironment({ ROLLCALL_SECRET: "", NATS_URL: "" });
+  expect([cluster, secret, bus.kind]).toStrictEqual(["default", undefined, "embedded"]);
   expect(optionsFromEnvironment({ ROLLCALL_BUS_PORT: " '4300' " }).bus).toMatchObject({ port: 4300 });
   expect(() => optionsFromEnvironment({ LOG_LEVEL: "trace", REDIS_URLS: "a,b" })).not.toThrow();
 });
@@ -102,15 +103,79 @@ test.each([
   expect(JSON.stringify([error, error?.message])).not.toContain("hunter2");
 });
 
-test("startNode warns if ROLLCALL_SECRET is set but the secret option is not passed", async () => {
+test("startNode refuses to ignore ROLLCALL_SECRET, unless secret is false", async () => {
   vi.stubEnv("ROLLCALL_SECRET", "long secret");
-  expect(await warningsOfStart({})).toEqual([expect.stringMatching(/^ROLLCALL_SECRET is set, but/)]);
+  await expect(warningsOfStart({})).rejects.toThrow(
+    /^ROLLCALL_SECRET.*optionsFromEnvironment\(\).*secret: false/,
+  );
   expect(await warningsOfStart({ secret: "another secret" })).toEqual([]);
-  const warnings: string[] = [];
-  await simulate({ seeds: 1, options: { logger: loggerInto(warnings) }, workload() {} });
-  expect(warnings).toEqual([]);
+  expect(await warningsOfStart({ secret: false })).toEqual([]);
   vi.stubEnv("ROLLCALL_SECRET", "");
   expect(await warningsOfStart({})).toEqual([]);
+});
+
+test("startNode refuses to ignore NATS_URL, unless it has a bus", async () => {
+  const port = await freePort();
+  vi.stubEnv("NATS_URL", server.url).stubEnv("ROLLCALL_BUS_PORT", `${port}`);
+  await expect(warningsOfStart({ bus: undefined })).rejects.toThrow(
+    /^NATS_URL.*optionsFromEnvironment\(\).*bus: embeddedBus\(\)/,
+  );
+  expect(await warningsOfStart({ bus: embeddedBus({ port }) })).toEqual([]);
+});
+
+test("a node without a bus follows ROLLCALL_BUS_PORT", async () => {
+  const port = await freePort();
+  vi.stubEnv("ROLLCALL_BUS_PORT", `${port}`);
+  await using one = await startNode({ cluster: "port", bus: embeddedBus({ port }) });
+  await using two = await startNode({ cluster: "port" });
+  expect(two.nodes().map(({ id }) => id)).toContain(one.id);
+});
+
+test("only in a production pod must a node be told its bus", async () => {
+  // An aborted start passes the checks, but does not open the default port.
+  const signal = AbortSignal.abort(new Error("accepted"));
+  const start = (options: Partial<NodeOptions>) => warningsOfStart({ ...options, signal });
+  vi.stubEnv("KUBERNETES_SERVICE_HOST", "127.0.0.1").stubEnv("NODE_ENV", "production");
+  for (const options of [{ bus: undefined }, optionsFromEnvironment({})])
+    await expect(start(options)).rejects.toThrow(/Kubernetes.*NATS_URL.*bus: embeddedBus\(\)/);
+  for (const options of [{}, { bus: embeddedBus() }, optionsFromEnvironment({ ROLLCALL_BUS_PORT: "4300" })])
+    await expect(start(options)).rejects.toThrow("accepted");
+  vi.stubEnv("NODE_ENV", "test");
+  await expect(start({ bus: undefined })).rejects.toThrow("accepted");
+  vi.stubEnv("KUBERNETES_SERVICE_HOST", "").stubEnv("NODE_ENV", "production");
+  await expect(start({ bus: undefined })).rejects.toThrow("accepted");
+});
+
+test("simulated nodes ignore the environment", async () => {
+  const variables = {
+    ...{ NATS_URL: "nats://127.0.0.1:1", ROLLCALL_SECRET: "long secret", ROLLCALL_LEASES: "etcd" },
+    ...{ KUBERNETES_SERVICE_HOST: "127.0.0.1", NODE_ENV: "production" },
+  };
+  for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
+  await simulate({
+    seeds: 1,
+    async workload() {
+      for (const options of [{ cluster: "shop" }, optionsFromEnvironment()]) {
+        const node = await startNode(options);
+        expect(await node.strictNames.withLock("job", () => "ran")).toBe("ran");
+      }
+    },
+  });
+});
+
+test("a cluster name in quotation marks means the name without them", async () => {
+  const start = (ROLLCALL_CLUSTER: string) =>
+    startNode(optionsFromEnvironment({ NATS_URL: server.url, ROLLCALL_CLUSTER }));
+  await using plain = await start("quoted");
+  const others = await Promise.all(['"quoted"', '"quoted"', "quoted \r"].map(start));
+  expect(plain.nodes()).toHaveLength(4);
+  await Promise.all(others.map((node) => node.stop()));
+});
+
+test("a node does not split from nodes that have kept the quotation marks", async () => {
+  const options = optionsFromEnvironment({ NATS_URL: server.url, ROLLCALL_CLUSTER: '"kept"' });
+  await using _old = await startNode({ ...options, cluster: '"kept"', logger: loggerInto([]) });
+  await expect(startNode(options)).rejects.toThrow(/other nodes run in the cluster/);
 });
 
 test.each(["shop\r", "shop ", '"shop"', "\ufeffshop"])(
@@ -144,38 +209,50 @@ test.each([
   [{ ROLLCALL_LEASES: "redis", REDIS_URL: "redis://127.0.0.1:1" }, /but REDIS_URLS is not set/],
   [{ ROLLCALL_LEASES: "etcd" }, /ROLLCALL_LEASES/],
   [{ ROLLCALL_LEASES: "jetstream", ROLLCALL_LEASE_NAMESPACE: "a.b" }, /ROLLCALL_LEASE_NAMESPACE/],
-])("a node starts despite the unusable lease variables %j, and warns", async (variables, reason) => {
-  const warnings = await warningsOfStart(optionsFromEnvironment({ NATS_URL: server.url, ...variables }));
-  expect(warnings).toEqual([expect.stringMatching(reason)]);
-  expect(warnings[0]).not.toContain("hunter2");
+  [{ REDIS_URLS: "redis://:hunter2%@127.0.0.1:1" }, /^REDIS_URLS.*Server 1 .* %25/],
+  [{ REDIS_URLS: "127.0.0.1:1,127.0.0.1:2,:hunter2@127.0.0.1:1" }, /^REDIS_URLS.*127.0.0.1:1 twice/],
+])("a node does not start with the unusable lease variables %j", async (variables, reason) => {
+  const start = warningsOfStart(optionsFromEnvironment({ NATS_URL: server.url, ...variables }));
+  await expect(start).rejects.toThrow(reason);
+  await expect(start).rejects.not.toThrow("hunter2");
 });
 
 test("JetStream leases without NATS_URL name that variable", async () => {
   const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, ROLLCALL_LEASES: "jetstream" };
-  expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
-    expect.stringContaining("but NATS_URL is not set"),
-  ]);
+  await expect(warningsOfStart(optionsFromEnvironment(variables))).rejects.toThrow("but NATS_URL is not set");
 });
 
-test.each(["", "redis"])(
-  "strict names stay on the embedded bus with ROLLCALL_LEASES=%j",
-  async (ROLLCALL_LEASES) => {
-    const variables = {
-      ROLLCALL_LEASES,
-      ROLLCALL_BUS_PORT: `${await freePort()}`,
-      REDIS_URLS: "redis://127.0.0.1:1",
-    };
-    expect(await warningsOfStart(optionsFromEnvironment(variables))).toEqual([
-      expect.stringContaining("embedded bus keeps leases itself"),
-    ]);
-  },
-);
+test("nodes on separate embedded buses share the locks of REDIS_URLS", async () => {
+  await using redis = await RedisServer.start();
+  const variables = { REDIS_URLS: redis.url, ROLLCALL_LEASE_TTL_MS: String(SHORT_TTL_MS) };
+  const start = async () =>
+    startNode({
+      ...optionsFromEnvironment({ ...variables, ROLLCALL_BUS_PORT: `${await freePort()}` }),
+      logger: loggerInto([]),
+    });
+  await using one = await start();
+  await using two = await start();
+  await one.strictNames.register("payout", one.spawn(), { wait: true });
+  await expect(two.strictNames.register("payout", two.spawn())).rejects.toMatchObject({ code: "NAME_TAKEN" });
+});
+
+test.each([
+  ["REDIS_URLS", "redis://127.0.0.1:1"],
+  ["ROLLCALL_LEASES", "jetstream"],
+])("a node that ignores %s gets no lock from the embedded bus", async (name, value) => {
+  vi.stubEnv(name, value).stubEnv("ROLLCALL_BUS_PORT", `${await freePort()}`);
+  await using ignoring = await startNode({ cluster: "default" });
+  await expect(ignoring.strictNames.withLock("job", () => "ran")).rejects.toThrow(NoLeasesError);
+  await ignoring.stop();
+  await using declining = await startNode(optionsFromEnvironment({ ...process.env, [name]: "" }));
+  expect(await declining.strictNames.withLock("job", () => "ran")).toBe("ran");
+});
 
 test("a program's own leases and logger win over the variables, even if they come first", async () => {
   const warnings: string[] = [];
   const variables = {
     NATS_URL: server.url,
-    ROLLCALL_CLUSTER: "own ",
+    ROLLCALL_CLUSTER: "own",
     ROLLCALL_LEASES: "jetstream",
     LOG_LEVEL: "silent",
   };
@@ -183,6 +260,7 @@ test("a program's own leases and logger win over the variables, even if they com
     leases: memoryLeases(),
     logger: loggerInto(warnings),
     ...optionsFromEnvironment(variables),
+    cluster: "own ",
   });
   expect([node.stats().leases.servers, warnings.length]).toEqual([3, 1]);
 });
@@ -194,8 +272,8 @@ test.each([
   ["silent", false, false],
 ])("a program follows LOG_LEVEL=%s", async (LOG_LEVEL, warns, debugs) => {
   const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
-  const options = optionsFromEnvironment({ NATS_URL: server.url, ROLLCALL_CLUSTER: "log ", LOG_LEVEL });
-  await using node = await startNode({ ...options, failureDetection: { discoveryMs: 0 } });
+  const options = optionsFromEnvironment({ NATS_URL: server.url, LOG_LEVEL });
+  await using node = await startNode({ ...options, cluster: "log ", failureDetection: { discoveryMs: 0 } });
   await expect(node.call({ name: "nobody" }, "?")).rejects.toThrow();
   const log = write.mock.calls.map(([line]) => line).join("");
   expect([log.includes("The cluster name"), log.includes("A call failed")]).toEqual([warns, debugs]);

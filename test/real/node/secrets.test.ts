@@ -181,7 +181,7 @@ test.each<Place>([
 );
 
 test.each([
-  ..."NATS_URL NATS_CREDS REDIS_URLS".split(" "),
+  ..."NATS_URL NATS_CREDS NATS_NKEY NATS_PASSWORD REDIS_URLS".split(" "),
   ..."SECRET BUS_PORT NODE PROBE_PORT LEASES LEASE_TTL_MS LEASE_NAMESPACE"
     .split(" ")
     .map((name) => `ROLLCALL_${name}`),

@@ -160,19 +160,16 @@ console.log(JSON.stringify({ renamed, stack }));`;
   expect(JSON.parse(stdout)).toEqual({ renamed: [], stack: expect.stringContaining("at parseOptions ") });
 });
 
-test("startNode without a bus in production prints a one-line warning with the fix", async () => {
+test("startNode without a bus in a production pod ends the program with the fix", async () => {
   const source = `import { startNode } from "rollcall";
-const node = await startNode({ cluster: "forgotten" });
-await node.stop();
+await startNode({ cluster: "forgotten" });
 `;
   const file = join(program, "forgotten.mjs");
   await writeFile(file, source);
-  const { NATS_URL: _, ...env } = process.env;
-  const { stderr } = await run(process.execPath, [file], { env: { ...env, NODE_ENV: "production" } });
-  expect(stderr.split("\n")).toEqual([
-    expect.stringContaining("given no bus. Set NATS_URL and use startNode(optionsFromEnvironment())."),
-    "",
-  ]);
+  const env = { NODE_ENV: "production", KUBERNETES_SERVICE_HOST: "127.0.0.1" };
+  await expect(run(process.execPath, [file], { env })).rejects.toThrow(
+    "Set NATS_URL, and pass optionsFromEnvironment() to startNode().",
+  );
 });
 
 describe("the installed rollcall command", () => {

@@ -10,7 +10,10 @@ const values: Record<string, string> = {
 } satisfies Record<Exclude<keyof typeof LEASE_VARIABLES, "ROLLCALL_LEASES">, string>;
 
 const read = () =>
-  readLeaseVariables((name) => values[name], { nats: ["nats://a"], natsCredentials: "shop.creds" });
+  readLeaseVariables((name) => values[name], {
+    nats: ["nats://a"],
+    natsLogin: { credentialsFile: "shop.creds" },
+  });
 
 // A program and the command line share this code, so they would still agree if it dropped a variable.
 test("the Redis driver gets all its variables", () => {

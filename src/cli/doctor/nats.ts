@@ -193,8 +193,8 @@ async function dial(environment: Environment): Promise<NatsConnection> {
 /** How long a server may take to answer. */
 const REPLY_TIMEOUT_MS = 3_000;
 
-function settingsOf({ nats, natsCredentials, natsTls }: Environment): NatsSettings {
-  return checkNatsOptions({ servers: nats, credentialsFile: natsCredentials, tls: natsTls });
+function settingsOf({ nats, natsLogin, natsTls }: Environment): NatsSettings {
+  return checkNatsOptions({ servers: nats, ...natsLogin, tls: natsTls });
 }
 
 /** Reads a server's greeting. If the TLS handshake comes first, that takes a full connection. */

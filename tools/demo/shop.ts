@@ -39,7 +39,8 @@ const Product = defineObject("product", {
 
 /** Runs the shop until `interrupted` resolves. */
 export async function runShop(busPort: number, interrupted: Promise<unknown>): Promise<void> {
-  const start = (name: string) => startNode({ cluster: "shop", name, bus: embeddedBus({ port: busPort }) });
+  const start = (name: string) =>
+    startNode({ cluster: "shop", name, bus: embeddedBus({ port: busPort }), secret: false });
   const first = await start("web-1");
   const page = await startService(first, { port: 0 });
   const webs = [first, await start("web-2")];

@@ -62,6 +62,19 @@ export function asInternal<const O extends object>(options: O): O {
   return { [INTERNAL]: true, ...options };
 }
 
+const PACKAGES = Symbol.for("rollcall.packages");
+/** Spread into the options of `startNode` if no cluster name was given. On the embedded bus, the node refuses other packages. */
+export const OWN_PACKAGE: object = { [PACKAGES]: "own" };
+/** Spread into those of Rollcall's own programs, which belong to no package. */
+export const ANY_PACKAGE: object = { [PACKAGES]: "any" };
+
+export function packagesOf(options: object): "own" | "any" | undefined {
+  return (options as { [PACKAGES]?: "own" | "any" })[PACKAGES];
+}
+
+/** An option of `createPubSub`: this node only follows the routing of the others, and has no say in it. */
+export const FOLLOWS_ROUTING = Symbol.for("rollcall.followsRouting");
+
 /** A spawn option for a process of Rollcall's own that needs a public pid. `inspect()` does not count it. */
 export const HELPER = Symbol.for("rollcall.helper");
 

@@ -47,18 +47,9 @@ test.each([
       logger: SILENT,
       ...(secret === "" ? {} : { secret }),
     };
-    await using outsider = await startNode({ ...options, failureDetection: { discoveryMs: 500 } });
-    const pid = outsider.spawn();
-    await outsider.names.register("outside", pid);
-    outsider.groups.join("outside", pid);
-    await a.node.register("inside", await a.node.spawn());
-    await eventually(() => outsider.stats().frames.dropped.mac > 0);
+    await expect(startNode(options)).rejects.toThrow("ROLLCALL_SECRET");
     await eventually(async () => (await droppedBy(cluster.running)).mac > before.mac);
-    expect(outsider.nodes().length).toBe(1);
-    expect(outsider.names.whereis("inside")).toBe(undefined);
-    await agree([a, b, c], (worker) => holderOf(worker, "outside"), undefined);
-    await agree([a, b, c], (worker) => pidsIn(worker, "outside"), []);
-    await a.node.unregister("inside");
+    expect(local.nodes().map(({ name }) => name)).not.toContain("outsider");
   },
 );
 

@@ -38,17 +38,26 @@ export class Shells {
 
   /** Like `start`, but does not advance time. Use it for a start that may be slow or never finish. */
   begin(name: string, options: Partial<NodeOptions> = {}, clock?: Clock): Promise<ClusterNode> {
-    const started = launch(...this.#prepare(name, options, clock));
-    started.then(
-      (node) => this.#nodes.push(node),
-      () => {},
-    );
-    return started;
+    return this.#keep(launch(...this.#prepare(name, options, clock)));
   }
 
   /** Starts a node and returns its internals, for tests that make it send messages that it normally never would. */
   async startShell(name: string, options: Partial<NodeOptions> = {}): Promise<Shell> {
     return this.until(launchShell(...this.#prepare(name, options)));
+  }
+
+  /** Like `begin`, for a program of this package on the embedded bus. */
+  beginInPackage(name: string, ownPackage: NodeSettings["ownPackage"]): Promise<ClusterNode> {
+    const [settings, environment] = this.#prepare(name, {});
+    return this.#keep(launch({ ...settings, ownPackage }, environment));
+  }
+
+  #keep(started: Promise<ClusterNode>): Promise<ClusterNode> {
+    started.then(
+      (node) => this.#nodes.push(node),
+      () => {},
+    );
+    return started;
   }
 
   #prepare(

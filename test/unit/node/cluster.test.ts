@@ -13,27 +13,12 @@ describe("nodes", () => {
     expect([a.name, a.cluster]).toEqual(["a", "test"]);
   });
 
-  test("nodes with a different cluster name or secret do not see each other", async () => {
+  test("nodes with a different cluster name do not see each other", async () => {
     const shells = new Shells("strangers");
     const a = await shells.start("a", { secret: "correct horse" });
-    const b = await shells.start("b", { secret: "battery staple" });
-    const c = await shells.start("c", { cluster: "other", secret: "correct horse" });
-    const d = await shells.start("d");
+    const b = await shells.start("b", { cluster: "other", secret: "correct horse" });
     await shells.run(3_000);
-    for (const node of [a, b, c, d]) expect(node.nodes()).toHaveLength(1);
-    expect(a.stats().frames.dropped.mac).toBeGreaterThan(0);
-    expect(d.stats().frames.dropped.mac).toBeGreaterThan(0);
-  });
-
-  test("nodes that share a secret connect, even during secret rotation", async () => {
-    const shells = new Shells("rotation");
-    const a = await shells.start("a", { secret: "old secret" });
-    const b = await shells.start("b", { secret: ["new secret", "old secret"] });
-    const c = await shells.start("c", { secret: ["old secret", "new secret"] });
-    expect(b.nodes()).toHaveLength(2);
-    // a does not know the new secret. That is why a rotation first adds it in second place on every node.
-    expect(a.nodes().map((node) => node.name)).toEqual(["a", "c"]);
-    expect(c.nodes()).toHaveLength(3);
+    for (const node of [a, b]) expect(node.nodes()).toHaveLength(1);
   });
 
   test("watchNodes yields the current nodes, then each join and leave", async () => {

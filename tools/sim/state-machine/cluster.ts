@@ -32,6 +32,7 @@ const INTERNAL_SIDE_EFFECT_KINDS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "probe",
   "queryServer",
   "probeSubscribers",
+  "listen",
   "wrote",
   "log",
 ]);

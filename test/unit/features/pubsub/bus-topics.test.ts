@@ -175,30 +175,67 @@ describe("an outage", () => {
 });
 
 describe("different routings", () => {
-  const warnings = (shells: Shells) =>
-    shells.log
-      .filter(({ message }) => message.includes("disagree on the routing"))
-      .map(({ details }) => details);
-
-  test.each([
+  const BOTH_ORDERS = [
     ["table", "bus"],
     ["bus", "table"],
-  ] as const)("both nodes warn if the first has %s and the second %s", async (first, second) => {
-    const shells = new Shells("mismatch");
+  ] as const;
+
+  test.each(BOTH_ORDERS)(
+    "an unused pub-sub with routing %s keeps out %s, until its node stops",
+    async (first, second) => {
+      const shells = new Shells("mismatch");
+      const [a, b] = await shells.startAll("a", "b");
+      createPubSub(a, { name: "users", routing: first });
+      createPubSub(b, { name: "other", routing: second });
+      await shells.until(a.settled());
+      const c = await shells.start("c");
+      for (const node of [b, c])
+        expect(() => createPubSub(node, { name: "users", routing: second })).toThrow(
+          `has routing "${first}" on the node ${a.id}`,
+        );
+      createPubSub(b, { name: "users", routing: first });
+      await shells.until(Promise.all([a.stop(), b.stop()]));
+      await shells.run(100);
+      createPubSub(c, { name: "users", routing: second });
+      await shells.run(3_000);
+      expect(shells.problems).toEqual([]);
+    },
+  );
+
+  test.each(BOTH_ORDERS)(
+    "if nodes open %s and %s together, the routing of the oldest node stands",
+    async (first, second) => {
+      const shells = new Shells("together");
+      const [oldest, other, youngest] = await shells.startAll("z", "b", "a");
+      createPubSub(other, { routing: second });
+      for (const node of [oldest, youngest]) createPubSub(node, { routing: first });
+      expect(await shells.until(other.closed, 1_500)).toMatchObject({
+        kind: "mismatch",
+        error: { path: "routing" },
+      });
+      await shells.run(3_000);
+      expect(oldest.nodes().map(({ name }) => name)).toEqual(["a", "z"]);
+    },
+  );
+
+  test.each(BOTH_ORDERS)("after a split with %s and %s, the younger node stops", async (first, second) => {
+    const shells = new Shells("split");
     const [a, b] = await shells.startAll("a", "b");
-    createPubSub(a, { name: "users", routing: first });
-    createPubSub(b, { name: "other", routing: second });
+    shells.network.partition([["a"], ["b"]]);
+    createPubSub(a, { routing: first });
+    createPubSub(b, { routing: second });
+    await shells.run(15_000);
+    shells.network.heal();
+    expect(await shells.until(b.closed, 5_000)).toMatchObject({ kind: "mismatch" });
     await shells.run(3_000);
-    expect(warnings(shells)).toEqual([]);
-    createPubSub(b, { name: "users", routing: second });
-    await shells.run(3_000);
-    expect(warnings(shells)).toHaveLength(2);
-    expect(warnings(shells)).toContainEqual(
-      expect.objectContaining({ name: "users", routing: first, node: b.id }),
-    );
-    expect(warnings(shells)).toContainEqual(
-      expect.objectContaining({ name: "users", routing: second, node: a.id }),
-    );
+    createPubSub(a, { routing: first }).broadcast("still", "running");
+  });
+
+  test("a node has at most 1,024 names of pub-subs", async () => {
+    const a = await new Shells("many").start("a");
+    for (const index of range(1_024)) createPubSub(a, { name: `n${index}` });
+    expect(() => createPubSub(a)).toThrow("too many pub-subs");
+    createPubSub(a, { name: "n0" });
   });
 
   test("one node cannot give a name two routings, or an unknown one", async () => {

@@ -142,8 +142,7 @@ describe("error messages", () => {
 test("frames with a wrong or missing signature are logged with the cause and the sender", async () => {
   const shells = new Shells("other secrets");
   await shells.start("signs", { secret: "correct horse" });
-  await shells.start("signs-not");
-  await shells.run(1_000);
+  await expect(shells.start("signs-not")).rejects.toThrow("another secret");
   const warnings = shells.log.filter(({ message }) => message.includes("were dropped"));
   expect(warnings.map(({ message }) => message)).toEqual([
     "Messages from another node were dropped. It has another secret, or only one of the two nodes has a secret.",

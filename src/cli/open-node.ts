@@ -3,6 +3,7 @@ import { type DestinationStream, destination, pino } from "pino";
 import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
 import { makeName } from "../kernel/ids.ts";
+import { ANY_PACKAGE } from "../kernel/internal-symbols.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";
@@ -30,6 +31,7 @@ export async function openNode(
 ): Promise<ClusterNode> {
   const { secrets } = environment;
   return startNode({
+    ...ANY_PACKAGE,
     cluster: environment.cluster,
     name: options.name ?? environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),

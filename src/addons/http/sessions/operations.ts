@@ -24,6 +24,7 @@ import {
 } from "../../../index.ts";
 import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors/errors.ts";
 import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
+import { FOLLOWS_ROUTING } from "../../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
 import type { Clock } from "../../../kernel/time/clock.ts";
 import {
@@ -197,7 +198,8 @@ export class Operations {
     const onBus = groups.sharedMembers(prefix).filter(({ pid }) => isPrivatePid(pid));
     // A pub-sub lasts as long as the node, so a client can open only those that the cluster already has.
     if (onBus.length === 0) return groups.publish(subscribers, message);
-    const pubsub = createPubSub(node, { name, routing: "bus" });
+    const options = { name, routing: "bus", [FOLLOWS_ROUTING]: true } as const;
+    const pubsub = createPubSub(node, options);
     // This rejects if NATS refuses the connection or the subjects of topics.
     if (!onBus.some((member) => member.node === node.id)) await this.#withWaitLimit(() => node.settled());
     pubsub.broadcast(topic, message);

@@ -84,7 +84,12 @@ describe.each([
 });
 
 test("a server that has used the bus still reaches subscribers whose routing has changed to table", async () => {
-  createPubSub(gateway.node, { name: "changed", routing: "bus" });
+  const former = await fixture.serve();
+  createPubSub(former.node, { name: "changed", routing: "bus" });
+  await eventually(() => gateway.node.groups.count("pubsub:changed:") > 0);
+  await publish("news", "?pubsub=changed", 0);
+  await former.node.stop();
+  await eventually(() => app.node.nodes().length === 2);
   const received = collect(createPubSub(app.node, { name: "changed" }), "news");
   const orders = createPubSub(app.node, { name: "changed" }).matching({ prefix: "orders:" }).messages();
   await Promise.all([gateway.node.settled(), app.node.settled()]);

@@ -5,7 +5,9 @@ export const NETWORKS: readonly Mutant[] = [
   {
     name: "a starting node does not wait for a distant subscriber",
     tier: "network",
-    edits: [{ file: "src/monitor/discovery.ts", find: "      !this.#expectsReply &&\n", replace: "" }],
+    edits: [
+      { file: "src/monitor/discovery.ts", find: "if (!this.#expectsReply && this", replace: "if (this" },
+    ],
     detectedBy: ["a starting node finds a reachable peer"],
     plan: "shell/node-starts-with-high-latency-to-its-peer.json",
     seeds: 60,

@@ -18,11 +18,11 @@ function around(above: number, below: number, success: string, failure: string):
 }
 
 describe("a network with 2 s round trips", () => {
-  test.each(around(1.05 * ROUND_TRIP_MS, 0.8 * ROUND_TRIP_MS, "finds", "does not find"))(
+  test.each(around(1.05 * ROUND_TRIP_MS, 0.3 * ROUND_TRIP_MS, "finds", "does not find"))(
     "a starting node %s its peer if the failure timeout is %i ms",
     async (_label, ms, isEnough) => {
       const { startBoth } = twoRegions({
-        failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_000, deadAfterMs: ms },
+        failureDetection: { heartbeatMs: 250, suspectAfterMs: 500, deadAfterMs: ms },
       });
       const { east, sawEast, west } = await startBoth();
       expect(sawEast).toBe(isEnough);

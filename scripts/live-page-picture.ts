@@ -53,7 +53,7 @@ const traffic = setInterval(() => {
 
 const browser = await openBrowser();
 const page = await browser.newPage({ viewport: { width: 1440, height: 882 }, reducedMotion: "reduce" });
-await page.goto(service.url);
+await page.goto(service.pageUrl);
 await sleep(WARM_UP_MS);
 
 const majority = [worker, second, first, api];

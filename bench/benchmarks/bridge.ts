@@ -100,7 +100,7 @@ const http: Contestant = {
     }
     const { startService } = await import("../../src/http.ts");
     keep(await node.serve(echoService("posted")));
-    const { url } = keep(await startService(node, { port: 0, limits: NO_RATE_LIMIT }));
+    const { url } = keep(await startService(node, { port: 0, tokens: false, limits: NO_RATE_LIMIT }));
     node.groups.join(HTTP_GROUP, node.spawn(), { meta: url });
     return server(place);
   },

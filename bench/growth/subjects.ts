@@ -119,7 +119,11 @@ const sessions: Subject = {
   name: "HTTP sessions",
   most: 10_000,
   async open(here, _there) {
-    const service = await startService(here, { port: 0, limits: { requestsPerSecond: MILLION } });
+    const service = await startService(here, {
+      port: 0,
+      tokens: false,
+      limits: { requestsPerSecond: MILLION },
+    });
     const ownProcesses = here.stats().processes;
     // Not `fetch`, whose own work would hide that of the service.
     const agent = new Agent({ keepAlive: true });

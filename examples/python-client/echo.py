@@ -1,6 +1,6 @@
 """Registers a name, joins a group, prints what it hears, and answers calls with what it was asked.
 
-    python3 echo.py [--url http://127.0.0.1:4780] NAME GROUP
+    ROLLCALL_TOKEN=... python3 echo.py [--url http://127.0.0.1:4780] NAME GROUP
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """A client of `rollcall serve`, with nothing but Python's standard library (3.9 and later).
 
-    session = Session.open("http://127.0.0.1:4780")
+    session = Session.open("http://127.0.0.1:4780", token=os.environ["ROLLCALL_TOKEN"])
     session.register("printer", meta={"floor": 2})
     session.join("printers")
     for event in session.events():

@@ -1,4 +1,4 @@
-import { type ProbeAddress, parseTokens, type Service, startService } from "../http.ts";
+import { type ProbeAddress, parseTokens, type Service, type ServiceOptions, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { invalidSetting } from "../kernel/errors/errors.ts";
 import { pause, untilAborted } from "../kernel/time/clock.ts";
@@ -17,6 +17,8 @@ interface ServeFlags extends CommonFlags {
   readonly port: number;
   readonly probeHost?: string;
   readonly probePort?: string;
+  /** False with `--no-tokens`. */
+  readonly tokens: boolean;
   readonly allowHost?: readonly string[];
   readonly allowOrigin?: readonly string[];
   readonly scopes?: readonly string[];
@@ -39,7 +41,8 @@ export async function serve(flags: ServeFlags): Promise<number> {
     throw error;
   }
   const { node, service } = started;
-  printWelcome(service, node, environment);
+  if (flags.json) printJson(service, node);
+  else printWelcome(service, node, environment, flags);
   await Promise.race([node.closed, untilAborted(signal)]);
   if (interrupts.exitCode === undefined) {
     await service.close();
@@ -57,7 +60,7 @@ interface Started {
 
 /** Starts the node and the service. If the signal aborts during startup, cleans up and rejects. A later abort is left to `shutDown`. */
 async function start(environment: Environment, flags: ServeFlags, signal: AbortSignal): Promise<Started> {
-  const tokens = tokensOf(environment);
+  const tokens = tokensOf(environment, flags);
   const starting = new AbortController();
   const giveUp = (): void => starting.abort(signal.reason);
   signal.addEventListener("abort", giveUp, { once: true });
@@ -105,8 +108,13 @@ async function shutDown(
   await node.drain({ deadlineMs: leftMs() });
 }
 
-function tokensOf({ token }: Environment) {
-  if (token === undefined) return [];
+function tokensOf({ token }: Environment, flags: ServeFlags): ServiceOptions["tokens"] {
+  if (token === undefined) return flags.tokens ? undefined : false;
+  if (!flags.tokens)
+    throw new CommandError(
+      EXIT.usage,
+      "ROLLCALL_TOKEN is set, but --no-tokens would ignore it. Remove one of them.",
+    );
   try {
     return parseTokens(token);
   } catch (error) {
@@ -149,26 +157,54 @@ function explainListenError(error: unknown, flags: ServeFlags, environment: Envi
   return error;
 }
 
+function printJson({ pageUrl, probes, token, url }: Service, node: ClusterNode): void {
+  const addresses = { url, pageUrl, probesUrl: probes?.url ?? null };
+  const started = { node: node.name, cluster: node.cluster, ...addresses, token: token ?? null };
+  process.stdout.write(`${JSON.stringify(started)}\n`);
+}
+
 /** Prints the startup message, with suggestions for what to try next. */
-function printWelcome({ port, probes, url }: Service, node: ClusterNode, { nats }: Environment): void {
-  const bus = nats === undefined ? "the embedded bus" : "NATS";
+function printWelcome(
+  service: Service,
+  node: ClusterNode,
+  environment: Environment,
+  flags: ServeFlags,
+): void {
+  const { pageUrl, port, probes, token, url } = service;
+  const bus = environment.nats === undefined ? "the embedded bus" : "NATS";
   const isClone = process.env["npm_lifecycle_event"] === "start";
-  const command = isClone ? "npm start --" : "npx rollcall serve";
+  const serve = `${isClone ? "npm start --" : "npx rollcall serve"}${flags.tokens ? "" : " --no-tokens"}`;
+  const curl = curlCommand(service, environment);
   const suggestions = [
-    [`open ${url}/ in a browser`, "your names, groups, services and nodes, live"],
     [
+      "Run a sample application on a page of its own",
       `${isClone ? "npm run demo --" : "npx rollcall demo"} --shop`,
-      "a sample application on a page of its own",
     ],
-    [`curl -s -X POST ${url}/v1/sessions`, "opens a session, which can register names and receive messages"],
-    [`curl -sN ${url}/v1/watch/names`, "all names, then every change"],
-    [`${command} --port ${port + 1}`, "a second node on this machine, with the same names"],
+    [
+      "Open a session, which can register names and receive messages",
+      curl && `${curl} -X POST ${url}/v1/sessions`,
+    ],
+    ["See all names, then every change", curl && `${curl} -N ${url}/v1/watch/names`],
+    ["Start a second node on this machine, with the same names", `${serve} --port ${port + 1}`],
   ] as const;
-  const width = Math.max(...suggestions.map(([what]) => what.length));
   const lines = [
-    `Node ${node.name} of cluster ${node.cluster} is running at ${url} over ${bus}. To stop it, press Ctrl-C or end process ${process.pid}. Try in another terminal:`,
-    ...suggestions.map(([what, why]) => `  ${what.padEnd(width)}    ${why}`),
+    `Node ${node.name} of cluster ${node.cluster} is running at ${url} over ${bus}. To stop it, press Ctrl-C or end process ${process.pid}.`,
     ...(probes === undefined ? [] : [`Probes and metrics are at ${probes.url} (/livez, /readyz, /metrics).`]),
+    "\nOpen the live page in a browser, to see your names, groups, services and nodes:",
+    `  ${pageUrl}`,
+    ...(token === undefined ? [] : ["The link has the admin token of this run, so keep it secret."]),
+    "\nTry in another terminal:",
+    ...suggestions.flatMap(([why, command]) =>
+      command === undefined ? [] : [`  ${why}:`, `    ${command}`],
+    ),
   ];
   process.stdout.write(`${lines.join("\n")}\n`);
+}
+
+/** The start of a curl command that this server accepts. Undefined if that would have to show a token of `ROLLCALL_TOKEN`. */
+function curlCommand({ token }: Service, { token: given }: Environment): string | undefined {
+  if (token === undefined && given === undefined) return "curl -s";
+  if (given !== undefined && parseTokens(given)[0]?.token !== given) return undefined;
+  // Other accounts can read the arguments of curl, but `echo` is built into the shell.
+  return `echo "Authorization: Bearer ${token ?? "$ROLLCALL_TOKEN"}" | curl -s -H @-`;
 }

@@ -14,7 +14,7 @@ test("observability.md lists exactly the metrics that a node serves", async () =
     logger,
     bus: embeddedBus({ port: await freePort() }),
   });
-  await using service = await startService(node, { host: "127.0.0.1", port: 0 });
+  await using service = await startService(node, { host: "127.0.0.1", port: 0, tokens: false });
   // A metric has its TYPE line even before it has a value.
   const served = namesIn(await (await fetch(`${service.url}/metrics`)).text(), /(?<=^# TYPE )\S+/gm);
   expect(served).toContain("rollcall_service_calls_total");

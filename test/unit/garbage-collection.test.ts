@@ -447,7 +447,7 @@ test.each([{}, { connectionStateRecovery: {} }])(
 
 test.each(["deleted", "expired"])("an HTTP session is freed once it has been %s", (end) =>
   expectFreed(async ({ a, b, keep, sim, track }) => {
-    const { url } = keep(await startService(a, { host: "127.0.0.1", port: 0 }));
+    const { url } = keep(await startService(a, { host: "127.0.0.1", port: 0, tokens: false }));
     // A session's handler is not public, so intercept it.
     const spawn = a.spawn.bind(a);
     Object.assign(a, {

@@ -53,7 +53,7 @@ export async function runShop(busPort: number, interrupted: Promise<unknown>): P
   const closing = new AbortController();
   const sites = webs.map((node) => runSite(node, closing.signal));
   process.stdout.write(
-    `A sample shop runs on five nodes. Open ${page.url}/ in a browser. Press Ctrl-C to stop.\n`,
+    `A sample shop runs on five nodes. Open ${page.pageUrl} in a browser. Press Ctrl-C to stop.\n`,
   );
   await Promise.race([interrupted, ...sites]);
   closing.abort();

@@ -24,6 +24,8 @@ interface Credentials {
 
 interface AccessOptions {
   readonly tokens: readonly AccessToken[];
+  /** True if the service has made its own token. A refusal then says where to find it. */
+  readonly hasOwnToken?: boolean;
   /** True if the service listens on a loopback address only. */
   readonly isLoopback: boolean;
   /** Allowed `Host` names, in addition to `localhost` and IP addresses. */
@@ -39,6 +41,8 @@ const TOKEN = /^[\x21-\x2b\x2d-\x3c\x3e-\x7e]+=*$/;
 const SCOPED_TOKEN = /^([^=]*)=([^=]+=*)$/;
 const BEARER = /^bearer +(\S+)$/i;
 const EXPECTED_TOKENS = `one token (with all rights), or several such as "read=…,write=…,admin=…". A token has at least ${MIN_TOKEN_CHARS} printable characters, no commas, and equals signs only at its end`;
+const WHERE_OWN_TOKEN_IS =
+  "This server makes a new token at each start. `rollcall serve` prints a link with it, and `startService` returns it as `token`.";
 
 /**
  * Parses the format of `ROLLCALL_TOKEN`: `read=…,admin=…`, or a single admin token.
@@ -73,7 +77,7 @@ export function requiredScope(method: string, path: string): AccessScope | undef
   return method === "DELETE" ? "admin" : "write";
 }
 
-/** Authorizes requests. Only a service on loopback may run without tokens; all local clients may then read and write. */
+/** Authorizes requests. With `tokens: false`, which only loopback allows, there are none, and all local clients may read and write. */
 export class AccessControl {
   readonly #options: AccessOptions;
 
@@ -88,12 +92,11 @@ export class AccessControl {
     if (tokens.length === 0 && needed !== "admin") return;
     const candidate = BEARER.exec(credentials.authorization ?? "")?.[1];
     if (candidate === undefined)
-      throw new ServiceError(
-        "UNAUTHENTICATED",
+      throw this.#unauthenticated(
         `This request needs a token that allows ${needed}. Send it as Authorization: Bearer …`,
       );
     const rank = this.#rankOf(candidate);
-    if (rank === 0) throw new ServiceError("UNAUTHENTICATED", "The token is unknown.");
+    if (rank === 0) throw this.#unauthenticated("The token is unknown.");
     if (rank < RANK[needed]) throw new ServiceError("FORBIDDEN", `The token does not allow ${needed}.`);
   }
 
@@ -121,6 +124,13 @@ export class AccessControl {
   isAdminOrOpen(authorization: string | undefined): boolean {
     const candidate = BEARER.exec(authorization ?? "")?.[1] ?? "";
     return this.#options.tokens.length === 0 || this.#rankOf(candidate) === RANK.admin;
+  }
+
+  #unauthenticated(why: string): ServiceError {
+    return new ServiceError(
+      "UNAUTHENTICATED",
+      this.#options.hasOwnToken ? `${why} ${WHERE_OWN_TOKEN_IS}` : why,
+    );
   }
 
   #rankOf(candidate: string): number {

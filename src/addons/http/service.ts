@@ -38,6 +38,10 @@ export interface Service {
   readonly url: string;
   /** The port that it listens on. */
   readonly port: number;
+  /** The admin token that this service has made for itself. Undefined if you gave it `tokens`, or `tokens: false`. */
+  readonly token: string | undefined;
+  /** The URL of the live page. It contains `token`, if there is one, so keep it as secret. */
+  readonly pageUrl: string;
   /** Where the port of the `probes` option listens. It closes with the service. */
   readonly probes?: { readonly url: string; readonly port: number } | undefined;
   /**
@@ -66,7 +70,7 @@ const CHECK_CLIENTS_MS = 1_000;
  * import { startService } from "rollcall/http";
  *
  * const service = await startService(node, { port: 4780 });
- * console.log("The live page is at", service.url);
+ * console.log("The live page is at", service.pageUrl);
  * ```
  */
 export async function startService(
@@ -120,7 +124,7 @@ export async function createParts(
   settings: ServiceSettings,
   logger: ServiceParts["logger"],
 ): Promise<ServiceParts> {
-  const { hasDefaultInboxBytes, host, hosts, limits, origins, scopes, tokens } = settings;
+  const { hasDefaultInboxBytes, host, hosts, limits, origins, ownToken, scopes, tokens } = settings;
   const clock = systemClock();
   const random = new SystemRandom();
   const opened = new Map<string, Scope>([["default", scopeOf(node)]]);
@@ -159,6 +163,7 @@ export async function createParts(
     limits,
     access: new AccessControl({
       tokens,
+      hasOwnToken: ownToken !== undefined,
       // Always allow the host of the service's own URL. An empty list stays empty, because it can mean "any host".
       hosts: hosts.length === 0 ? hosts : [...hosts, host.toLowerCase()],
       origins,
@@ -236,6 +241,15 @@ class HttpService implements Service {
 
   get url(): string {
     return baseUrlOf({ host: this.#settings.host, port: this.#port });
+  }
+
+  get token(): string | undefined {
+    return this.#settings.ownToken;
+  }
+
+  /** A browser does not send the fragment, so the token stays out of the logs of proxies. */
+  get pageUrl(): string {
+    return this.token === undefined ? `${this.url}/` : `${this.url}/#token=${this.token}`;
   }
 
   get probes(): Service["probes"] {

@@ -29,6 +29,7 @@ export const addServe: AddCommand = (program, done) => {
       "a second port with only /livez, /readyz and /metrics, without tokens (default: ROLLCALL_PROBE_PORT, or none)",
     )
     .option("--probe-host <address>", "the address of that port (default: ROLLCALL_PROBE_HOST, or --host)")
+    .option("--no-tokens", "let every account of this machine read and write without a token")
     .option("--allow-host <name...>", "host names that clients may use for the HTTP API")
     .option("--allow-origin <origin...>", "origins of web pages that may use the HTTP API")
     .option("--scopes <name...>", "scopes that clients may use, besides `default`")
@@ -50,6 +51,7 @@ export const addServe: AddCommand = (program, done) => {
       integerParser("--deadline-ms", 1, MAX_SHUTDOWN_MS),
       DEADLINE_MS,
     )
+    .option("--json", "print the addresses and this run's token as one line of JSON")
     .action(async () => {
       const { serve } = await import("../serve.ts");
       done(await serve(flagsOf(command)));

@@ -5,7 +5,7 @@ import { startService } from "rollcall/http";
 import { WebSocket } from "ws";
 
 const node = await startNode({ cluster: "requests", bus: natsBus({ servers: process.argv[2] }) });
-const service = await startService(node, { port: 0 });
+const service = await startService(node, { port: 0, tokens: false });
 const request = (method, path, body) =>
   fetch(new URL(path, service.url), { method, body, headers: { "content-type": "application/json" } });
 const json = async (...args) => (await request(...args)).json();

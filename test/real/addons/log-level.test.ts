@@ -18,7 +18,7 @@ test.each([
     emits: { news: z.object({ text: z.string().min(1) }) },
     join: () => true,
   });
-  await using service = await startService(node, { port: 0 });
+  await using service = await startService(node, { port: 0, tokens: false });
   await using probes = await startProbes(node, { host: "127.0.0.1", port: 0 });
 
   write.mockClear();

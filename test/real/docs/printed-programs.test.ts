@@ -10,7 +10,7 @@ import { openBrowser } from "../../support/browser/chromium.ts";
 import { says, textOf, visit } from "../../support/browser/page-visit.ts";
 import { codeOf, DocReader } from "../../support/docs/doc-reader.ts";
 import { eventually } from "../../support/eventually.ts";
-import { HttpClient } from "../../support/http/http-client.ts";
+import { printedLink } from "../../support/http/http-client.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { PackedArchive } from "../../support/package/packed-archive.ts";
 import type { OsProcess } from "../../support/processes/os-process.ts";
@@ -100,6 +100,11 @@ follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a devi
   for (const gateway of gateways) await interrupt(gateway);
 });
 
+/** Waits for the link that `rollcall serve` prints. */
+async function linkOf(server: OsProcess): Promise<ReturnType<typeof printedLink>> {
+  return printedLink((await ready(server, "npx rollcall demo --shop")).stdout);
+}
+
 const SERVICE_GUIDE = "docs/guides/worker-pool.md";
 
 follow(SERVICE_GUIDE, "a service answers, and a pool finishes its jobs", async (reader) => {
@@ -113,8 +118,7 @@ async function callService(reader: DocReader): Promise<void> {
   await reader.save("client.mjs");
   const port = await freePort();
   // This is what `npm start` runs.
-  await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
-  const page = new HttpClient(`http://127.0.0.1:${port}`);
+  const { client: page } = await linkOf(reader.shell(`npx rollcall serve --port ${port}`));
   const copies = await Promise.all([1, 2].map(() => ready(reader.start("node service.mjs"), "ready")));
   const isListed = async () => JSON.stringify((await page.get("/v1/groups")).body).includes("caches");
   await eventually(isListed);
@@ -144,11 +148,11 @@ test("the Python example of the HTTP API calls the guide's service", async () =>
   await using reader = await DocReader.open(archive, SERVICE_GUIDE);
   await reader.save("service.mjs");
   const port = await freePort();
-  await ready(reader.shell(`npx rollcall serve --port ${port}`), `:${port}`);
+  const { token } = await linkOf(reader.shell(`npx rollcall serve --port ${port}`));
   await ready(reader.start("node service.mjs"), "ready");
   const [, code = ""] = /```python\n(.*?)```/s.exec(await readFile("docs/http.md", "utf8")) ?? [];
   await writeFile(join(reader.folder, "quote.py"), code.replace("4780", `${port}`));
-  const python = reader.shell("python3 quote.py");
+  const python = reader.shell(`ROLLCALL_TOKEN=${token} python3 quote.py`);
   expect(await python.ended(), python.output).toBe(0);
   expect(python.stdout).toBe("12\n");
 });
@@ -265,9 +269,8 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   expect(await textOf(ann, "#lines")).toBe("ann: one cy: two bob: three ann: four");
   expect(await textOf(cy, "#lines")).toBe("cy: two bob: three ann: four");
 
-  const port = await reader.port(4780);
-  await ready(reader.start(`${nats}npx rollcall serve`), `:${port}`);
-  const { body } = await new HttpClient(`http://127.0.0.1:${port}`).get("/v1/nodes");
+  const { client } = await linkOf(reader.start(`${nats}npx rollcall serve`));
+  const { body } = await client.get("/v1/nodes");
   expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
@@ -279,9 +282,9 @@ test("the live page's first screen shows the tutorial's chat and the guide's ser
   await writeFile(join(reader.folder, "client.mjs"), client);
   const [chatPort, pagePort] = [await reader.port(3001), await freePort()];
   const busHost = await ready(reader.shell("node service.mjs"), "ready");
-  await Promise.all([
+  const [{ pageUrl }] = await Promise.all([
+    linkOf(reader.shell(`npx rollcall serve --port ${pagePort}`)),
     reader.run("npx esbuild"),
-    ready(reader.shell(`npx rollcall serve --port ${pagePort}`), "npx rollcall demo --shop"),
     ready(reader.start("node server.mjs 3001"), "PID"),
   ]);
   expect(await reader.shell("node client.mjs").ended()).toBe(0);
@@ -290,7 +293,7 @@ test("the live page's first screen shows the tutorial's chat and the guide's ser
   await say(ann, "hello");
   await says(ann, "#lines", "ann: hello");
 
-  const { page, problems } = await visit(browser, `http://127.0.0.1:${pagePort}/`);
+  const { page, problems } = await visit(browser, pageUrl);
   await says(page, "#service-rows", /^prices 1 instance on \S+ 1 call 0 errors .*ms mean/);
   await says(page, "#client-rows", "room:lobby 1 message 1 client");
   for (const width of [1_440, 420]) {

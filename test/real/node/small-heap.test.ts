@@ -72,7 +72,7 @@ test("full mailboxes do not exhaust a heap that the application has already part
 test("a long list of numbers as an object's key gets HTTP 400", async () => {
   const { status } = await run(`
     const { startService } = await import("rollcall/http");
-    const service = await startService(node, { port: 0, logger });
+    const service = await startService(node, { port: 0, tokens: false, logger });
     const body = JSON.stringify({ to: { object: "list", key: Array(500_000).fill(1) }, message: { call: "todos" } });
     const { status } = await fetch(service.url + "/v1/call", { method: "POST", headers: { "content-type": "application/json" }, body });
     report({ status });

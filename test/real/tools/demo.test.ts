@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { afterEach, expect, test } from "vitest";
 import { shippedProgram } from "../../programs/program.ts";
 import { eventually } from "../../support/eventually.ts";
+import { printedLink } from "../../support/http/http-client.ts";
 import { SHORT_LIVED_FLAGS } from "../../support/processes/node-flags.ts";
 
 const started: ChildProcess[] = [];
@@ -51,8 +52,10 @@ test("Ctrl-C shuts down a running demo and its nodes cleanly", async () => {
 test("the demo with `--shop` serves an application with traffic until Ctrl-C", async () => {
   const { demo, output } = startDemo(["--shop"]);
   await eventually(() => output.text.includes("Ctrl-C"));
-  const url = `${/http:\S+/.exec(output.text)?.[0]}v1/application`;
-  await eventually(async () => /"catalog".*"cart".*"room:lobby"/.test(await (await fetch(url)).text()));
+  const { client } = printedLink(output.text);
+  await eventually(async () =>
+    /"catalog".*"cart".*"room:lobby"/.test(JSON.stringify((await client.get("/v1/application")).body)),
+  );
   demo.kill("SIGINT");
   expect(await once(demo, "close")).toEqual([0, null]);
 });

@@ -45,6 +45,14 @@ export class HttpClient {
   }
 }
 
+/** Finds the live page's link in a server's output, and makes a client with its token. */
+export function printedLink(output: string): { pageUrl: string; token: string; client: HttpClient } {
+  const [pageUrl, url, token] = /(http:\S+)\/#token=(\w+)/.exec(output) ?? [];
+  if (pageUrl === undefined || url === undefined || token === undefined)
+    throw new Error(`no link in: ${output}`);
+  return { pageUrl, token, client: new HttpClient(url, { authorization: `Bearer ${token}` }) };
+}
+
 export class HttpSession {
   readonly client: HttpClient;
   readonly id: string;

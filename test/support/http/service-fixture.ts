@@ -9,7 +9,7 @@ export interface Served {
   readonly client: HttpClient;
 }
 
-/** In-process nodes on one real nats-server, each with its own HTTP service. */
+/** In-process nodes on one real nats-server, each with its own HTTP service. It needs no token, unless the options say so. */
 export class ServiceFixture implements AsyncDisposable {
   readonly nats: NatsServer;
   readonly #served: Served[] = [];
@@ -25,7 +25,7 @@ export class ServiceFixture implements AsyncDisposable {
   async serve(options: ServiceOptions = {}, nodeOptions: Partial<NodeOptions> = {}): Promise<Served> {
     const bus = natsBus({ servers: this.nats.url });
     const node = await startNode({ cluster: "stage", bus, ...nodeOptions });
-    const service = await startService(node, { port: 0, ...options });
+    const service = await startService(node, { port: 0, tokens: false, ...options });
     const served = { node, service, client: new HttpClient(service.url) };
     this.#served.push(served);
     return served;

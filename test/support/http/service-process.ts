@@ -18,7 +18,7 @@ export class ServiceProcess extends OsProcess {
   static async start(options: ServeOptions): Promise<ServiceProcess> {
     const started = new ServiceProcess(options);
     try {
-      await started.says(/running at http:\S+\s/);
+      await started.says("Start a second node");
     } catch (error) {
       await started.kill();
       throw error;

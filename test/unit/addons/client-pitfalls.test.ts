@@ -153,7 +153,7 @@ test.each([
 
 test("an HTTP session that expires loses its unread events", () =>
   onThreeNodes(async ([a, b], sim) => {
-    const service = await startService(a, { port: 0 });
+    const service = await startService(a, { port: 0, tokens: false });
     const opened = await fetch(`${service.url}/v1/sessions`, { method: "POST" });
     const { pid, session, ttlMs } = (await opened.json()) as { pid: never; session: string; ttlMs: number };
     b.send(pid, "hello");

@@ -194,7 +194,7 @@ test("a node that ends with the embedded bus's host has gone away", async () => 
     pipeline(socket, connectTcp(port, "127.0.0.1"), socket, () => {});
   }).listen(proxyPort, "127.0.0.1");
   await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
-  const service = await startService(near, { port: 0 });
+  const service = await startService(near, { port: 0, tokens: false });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 3);
   expect(await firstLossAfter(service.url, () => host.stop())).toMatch(/"cause":"silent".*"wentAway":true/);
@@ -211,7 +211,7 @@ test("a node that hangs on the embedded bus has not gone away", async () => {
     pipeline(socket, upstream, socket, () => {});
   }).listen(proxyPort, "127.0.0.1");
   await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
-  const service = await startService(near, { port: 0 });
+  const service = await startService(near, { port: 0, tokens: false });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 2);
   const text = await firstLossAfter(service.url, () => upstream.cork());
@@ -236,7 +236,7 @@ test("a node behind a broken NATS route has not gone away", async () => {
     });
   await using near = await start(0);
   await using _far = await start(1);
-  const service = await startService(near, { port: 0 });
+  const service = await startService(near, { port: 0, tokens: false });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 2);
   const text = await firstLossAfter(service.url, () => nats.cut(0, 1));

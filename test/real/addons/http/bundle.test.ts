@@ -18,7 +18,7 @@ import { startService } from ${JSON.stringify(`${ROOT}dist/http.js`)};
 
 async function main() {
   const node = await startNode({ cluster: "bundled", bus: embeddedBus({ port: Number(process.argv[2]) }) });
-  const { url, close } = await startService(node, { port: 0 }).then((service) => ({ url: service.url, close: () => service.close() }));
+  const { url, close } = await startService(node, { port: 0, tokens: false }).then((service) => ({ url: service.url, close: () => service.close() }));
   const page = await (await fetch(url)).text();
   const script = await (await fetch(url + "/main.js")).text();
   const { info } = await (await fetch(url + "/openapi.json")).json();

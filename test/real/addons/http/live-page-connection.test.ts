@@ -49,7 +49,7 @@ async function open(url: string, options = {}): Promise<Page> {
 
 describe("the live page's connection", () => {
   test("the live page reports a lost connection, and resumes after reconnecting", async () => {
-    const service = await startService(node, { port: 0 });
+    const service = await startService(node, { port: 0, tokens: false });
     await using proxy = await TcpProxy.start(service.port);
     await node.names.register("first", node.spawn());
     const page = await open(`http://127.0.0.1:${proxy.port}/`, DESKTOP);
@@ -103,6 +103,39 @@ describe("the live page's connection", () => {
     await service.close();
   });
 
+  test("the live page takes the token out of its link, and keeps it across a reload", async () => {
+    await using service = await startService(node, { port: 0 });
+    await node.names.register("first", node.spawn());
+    const page = await open(service.pageUrl);
+    await says(page, "#name-rows", "first");
+    expect(page.url()).toBe(`${service.url}/`);
+    const requested: string[] = [];
+    page.on("request", (request) => requested.push(request.url()));
+    await page.reload();
+    await page.getByRole("button", { name: "Evict first" }).click();
+    await page.getByRole("button", { name: "Evict", exact: true }).click();
+    await says(page, "#said", "first was evicted.");
+    expect(requested.join()).toContain("v1/watch/all");
+    expect(requested.join()).not.toContain(service.token);
+    expect(opened?.problems).toEqual([]);
+  });
+
+  test("the live page asks for the token of a restarted server, and accepts its new link", async () => {
+    await using before = await startService(node, { port: 0 });
+    const page = await open(before.pageUrl);
+    await says(page, "#status-text", /^Live/);
+    await before.close({ deadlineMs: 100 });
+    await using after = await startService(node, { port: before.port });
+    await node.names.register("later", node.spawn());
+    await says(page, "#token-why", /The token is unknown.*prints a link/);
+    await page.goto(after.pageUrl);
+    await says(page, "#name-rows", "later");
+    expect([page.url(), await page.locator("#token-dialog").isVisible()]).toEqual([`${after.url}/`, false]);
+    await page.reload();
+    await says(page, "#name-rows", "later");
+    expect(opened?.problems).toEqual([]);
+  });
+
   test("the live page searches all 100,000 registered names, although it lists only some", async () => {
     const holder = node.spawn();
     for (let from = 0; from < MANY; from += 1_000)
@@ -110,7 +143,7 @@ describe("the live page's connection", () => {
         Array.from({ length: 1_000 }, (_, index) => node.names.register(`user:${from + index}`, holder)),
       );
     const service = await startService(node, { port: 0 });
-    const page = await open(`${service.url}/`, DESKTOP);
+    const page = await open(service.pageUrl, DESKTOP);
     await says(page, "#name-count", "100,000");
     await says(page, "#names-note", "Showing the first 200 of 100,000 names. Search to find others.");
     expect(await page.locator("#name-rows tr").count()).toBe(200);

@@ -33,7 +33,7 @@ test("the inspect panel names five troubles, and fits a phone", async () => {
   const { NATS_URL: servers, ROLLCALL_CLUSTER: cluster } = troubled.variables;
   await using web = await startNode({ cluster, name: "web", bus: natsBus({ servers }) });
   await using service = await startService(web, { port: 0 });
-  const page = await open(service.url);
+  const page = await open(service.pageUrl);
   await page.click("#inspect summary");
   for (const [list, { culprit, node }] of Object.entries(TROUBLES))
     await says(page, `.inspect-${list} li:first-child`, new RegExp(`^${culprit} \\d.* ${node}`));

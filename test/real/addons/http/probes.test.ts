@@ -83,7 +83,8 @@ test.each([
   await expect(node.strictNames.withLock("job", () => {}, { timeoutMs: 100 })).rejects.toThrow();
   const probe = async (path: string, options: ProbeOptions = { requireLeases: false }) => {
     await using server = await start(node, { port: 0, ...options });
-    const response = await fetch(server.url + path);
+    const headers = "token" in server ? { authorization: `Bearer ${server.token}` } : {};
+    const response = await fetch(server.url + path, { headers });
     return `${response.status} ${await response.text()}`;
   };
   expect(await probe("/readyz", {})).toMatch(/^503.*0 of 1 lease servers/s);
@@ -125,7 +126,7 @@ describe("startProbes", () => {
     const drained = node.drain();
     expect(await statuses("/readyz")).toEqual([503, 503, 503]);
     expect(await statuses("/livez")).toEqual([200, 200, 200]);
-    expect(await statuses("/metrics")).toEqual([200, 200, 200]);
+    expect(await statuses("/metrics")).toEqual([200, 401, 200]);
     finish();
     await drained;
     await service.close();

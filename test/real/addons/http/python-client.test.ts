@@ -7,6 +7,7 @@ import { type Served, ServiceFixture } from "../../../support/http/service-fixtu
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { killOnExit } from "../../../support/processes/kill-on-exit.ts";
 
+const TOKEN = "a-given-token-of-the-test";
 const running = new Set<ChildProcess>();
 
 afterEach(() => {
@@ -20,7 +21,7 @@ class Python {
   readonly #child: ChildProcess;
 
   constructor(url: string, ...words: readonly string[]) {
-    const env = { ...process.env, PYTHONDONTWRITEBYTECODE: "1" };
+    const env = { ...process.env, PYTHONDONTWRITEBYTECODE: "1", ROLLCALL_TOKEN: TOKEN };
     this.#child = spawn("python3", ["examples/python-client/echo.py", "--url", url, ...words], { env });
     running.add(this.#child);
     killOnExit(this.#child);
@@ -48,7 +49,7 @@ function holder({ node }: Served, name: string): unknown {
 
 test("the Python client can register a name, receive broadcasts and answer calls", async () => {
   await using fixture = await ServiceFixture.start();
-  const here = await fixture.serve();
+  const here = await fixture.serve({ tokens: [{ scope: "write", token: TOKEN }] });
   const there = await fixture.serve();
   const python = new Python(here.service.url, "--ttl", "1", "py/1", "pythons");
   await python.says("ready");

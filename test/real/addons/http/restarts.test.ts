@@ -59,7 +59,10 @@ test(
     await using nats = await NatsServer.start();
     const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "restarts" };
     const start = (name: string) =>
-      ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: name }, flags: ["--linger-ms", LINGER_MS] });
+      ServiceProcess.start({
+        env: { ...env, ROLLCALL_NODE: name },
+        flags: ["--no-tokens", "--linger-ms", LINGER_MS],
+      });
     const balancer = new Balancer();
     const servers: ServiceProcess[] = [];
     try {

@@ -41,7 +41,7 @@ afterAll(async () => {
 });
 
 function start(name: string, ...flags: string[]): Promise<ServiceProcess> {
-  return ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: name }, flags });
+  return ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: name }, flags: ["--no-tokens", ...flags] });
 }
 
 async function knows(client: HttpClient, name: string, pid: string | undefined): Promise<void> {

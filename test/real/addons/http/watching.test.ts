@@ -86,7 +86,7 @@ describe("many sessions and watchers", () => {
     async () => {
       await using nats = await NatsServer.start();
       const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "watching" };
-      await using main = await ServiceProcess.start({ env });
+      await using main = await ServiceProcess.start({ env, flags: ["--no-tokens"] });
       const client = new HttpClient(main.url);
       const url = `${main.url}/v1/watch/names`;
       const before = await metricsOf(client);
@@ -154,7 +154,7 @@ async function killNodeWithNames(
   round: number,
   main: ServiceProcess,
 ): Promise<void> {
-  await using passing = await ServiceProcess.start({ env });
+  await using passing = await ServiceProcess.start({ env, flags: ["--no-tokens"] });
   const session = await new HttpClient(passing.url).openSession();
   for (const name of ["p", "q", "r"]) await session.ask("PUT", `/names/${name}${round}`);
   const client = new HttpClient(main.url);

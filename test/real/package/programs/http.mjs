@@ -9,7 +9,8 @@ await node.names.register(
   { meta: { floor: 2 } },
 );
 const service = await startService(node, { port: 0 });
-const { meta } = await (await fetch(new URL("/v1/names/printer", service.url))).json();
+const headers = { authorization: `Bearer ${service.token}` };
+const { meta } = await (await fetch(new URL("/v1/names/printer", service.url), { headers })).json();
 const page = await fetch(service.url);
 await page.text();
 console.log(JSON.stringify({ meta, page: page.status }));

@@ -4,7 +4,7 @@ import { type Simulation, simulate } from "../../../../src/testing.ts";
 
 /** Opens a session on `n1`, and returns its URL on `n2`. */
 async function openSession(sim: Simulation) {
-  const servers = await Promise.all(sim.nodes.map((node) => startService(node, { port: 0 })));
+  const servers = await Promise.all(sim.nodes.map((node) => startService(node, { port: 0, tokens: false })));
   const [home, other] = servers.map(({ url }) => new URL("/v1/sessions", url));
   const opened = await fetch(`${home}`, {
     method: "POST",

@@ -5,7 +5,7 @@ import { onThreeNodes } from "../../node/three-nodes.ts";
 
 test("N7: a call to a session fails after replyMs, even with Infinity", () =>
   onThreeNodes(async ([a, b], sim) => {
-    await using server = await startService(a, { port: 0, limits: { replyMs: 500 } });
+    await using server = await startService(a, { port: 0, tokens: false, limits: { replyMs: 500 } });
     const opened = await fetch(new URL("/v1/sessions", server.url), { method: "POST" });
     const { pid } = (await opened.json()) as { pid: Pid };
     const call = b.call(pid, 0, { timeoutMs: Infinity });
@@ -17,7 +17,7 @@ test("N7: a call to a session fails after replyMs, even with Infinity", () =>
 
 test("acceptMs refuses other nodes' messages to an HTTP session", () =>
   onThreeNodes(async ([a, b], sim) => {
-    await using server = await startService(a, { port: 0 });
+    await using server = await startService(a, { port: 0, tokens: false });
     const opened = await fetch(new URL("/v1/sessions", server.url), { method: "POST" });
     const { pid } = (await opened.json()) as { pid: Pid };
     const busy = a.spawn(() => sim.sleep(1_000));

@@ -7,11 +7,12 @@ import { element, setParts, setText } from "./dom.js";
  */
 
 const TOKEN_STORAGE_KEY = "rollcall.token";
+const TOKEN_FRAGMENT = "#token=";
 
-/** Manages the access token that the user entered, kept while this tab is open, and the eviction dialog that needs it. */
+/** Manages the access token from the server's link or from the user, kept while this tab is open, and the eviction dialog that needs it. */
 export class Access {
   /** @type {string | undefined} */
-  #token = loadToken();
+  #token = takeLinkedToken() ?? loadToken();
   #mayEvict = true;
   #onChange;
   /** @type {{ row: NameRow, scope: string } | undefined} */
@@ -21,6 +22,13 @@ export class Access {
   constructor(onChange) {
     this.#onChange = onChange;
     const input = /** @type {HTMLInputElement} */ (element("token"));
+    // A browser does not reload the page for the link of a restarted server, which differs only in its fragment.
+    addEventListener("hashchange", () => {
+      const token = takeLinkedToken();
+      if (token === undefined) return;
+      this.#setToken(token);
+      dialog("token-dialog").close();
+    });
     element("token-open").addEventListener("click", () => this.promptForToken());
     element("token-form").addEventListener("submit", (event) => {
       event.preventDefault();
@@ -79,12 +87,7 @@ export class Access {
   #setToken(token) {
     this.#token = token === "" ? undefined : token;
     this.#mayEvict = true;
-    try {
-      if (token === "") sessionStorage.removeItem(TOKEN_STORAGE_KEY);
-      else sessionStorage.setItem(TOKEN_STORAGE_KEY, token);
-    } catch {
-      // Storage is unavailable, as in a private window. The token then lasts until the page is reloaded.
-    }
+    saveToken(token);
     this.#onChange();
   }
 
@@ -121,6 +124,26 @@ export class Access {
 /** @param {string} id */
 function dialog(id) {
   return /** @type {HTMLDialogElement} */ (element(id));
+}
+
+/** Moves the token from the address bar into storage, so that bookmarks, copied links and screenshots do not have it. */
+function takeLinkedToken() {
+  if (!location.hash.startsWith(TOKEN_FRAGMENT)) return undefined;
+  const token = location.hash.slice(TOKEN_FRAGMENT.length);
+  history.replaceState(null, "", location.pathname + location.search);
+  if (token === "") return undefined;
+  saveToken(token);
+  return token;
+}
+
+/** @param {string} token empty to forget it */
+function saveToken(token) {
+  try {
+    if (token === "") sessionStorage.removeItem(TOKEN_STORAGE_KEY);
+    else sessionStorage.setItem(TOKEN_STORAGE_KEY, token);
+  } catch {
+    // Storage is unavailable, as in a private window. The token then lasts until the page is reloaded.
+  }
 }
 
 function loadToken() {

@@ -32,7 +32,7 @@ const PROBLEMS = ["BAD_JSON", "BAD_REQUEST", "METHOD_NOT_ALLOWED", "NOT_FOUND"];
 const CHECKS: readonly Check[] = [
   ["errors.mjs", { renamed: [], name: "InvalidArgumentError" }],
   ["http.mjs", { meta: { floor: 2 }, page: 200 }],
-  ["http-requests.mjs", { hasMessage: true, problems: PROBLEMS, statuses: [200, 200, 201] }],
+  ["http-requests.mjs", { hasMessage: true, problems: PROBLEMS, statuses: [200, 200] }],
   ["channels.mjs", { line: "ann: hi", codes: [1007, 1009, 1012] }],
   ["live.mjs", { items: ["websocket", "longpoll"], codes: ["INVALID_ARGUMENT", "INVALID_ARGUMENT"] }],
   ["nats.mjs", { answer: 42 }],

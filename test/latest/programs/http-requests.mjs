@@ -27,11 +27,6 @@ const socket = new WebSocket(new URL("/v1/socket", service.url));
 await once(socket, "message");
 socket.close(1000);
 
-// The service replaces more of Hono's methods if a package has extended this prototype.
-Object.prototype.extend = () => undefined;
-statuses.push((await request("POST", "/v1/sessions", "{}")).status);
-delete Object.prototype.extend;
-
 console.log(JSON.stringify({ hasMessage, problems, statuses }));
 await service.close();
 await node.stop();

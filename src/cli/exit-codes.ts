@@ -5,6 +5,7 @@ import {
   IndeterminateError,
   InvalidArgumentError,
   LeaseLostError,
+  LeaseMismatchError,
   messageOf,
   NameTakenError,
   NodeDownError,
@@ -50,7 +51,7 @@ export class CommandError extends Error {
 }
 
 const EXIT_CODE_BY_ERROR = [
-  [EXIT.usage, [InvalidArgumentError, NoLeasesError]],
+  [EXIT.usage, [InvalidArgumentError, LeaseMismatchError, NoLeasesError]],
   [EXIT.noTarget, [NoSuchNameError, NoSuchProcessError, NotHostedError]],
   [
     EXIT.unreachable,

@@ -59,6 +59,7 @@ const LIBRARY_PROBLEMS: Readonly<Record<string, readonly [number, string]>> = {
   CALL_CIRCLE: [508, "The call would wait for itself"],
   NODE_DOWN: [503, "The node is down or shutting down"],
   NO_QUORUM: [503, "Not enough lease servers are available"],
+  LEASE_MISMATCH: [503, "Another node uses other lease servers"],
   INDETERMINATE: [503, "The holder cannot be determined now"],
   BUS_CLOSED: [503, "The node is shutting down"],
   TIMEOUT: [504, "The request timed out"],

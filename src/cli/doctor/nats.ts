@@ -1,4 +1,5 @@
 import type { NatsConnection } from "nats";
+import { namespaceOf } from "../../clients/default-namespace.ts";
 import { HostResolver } from "../../clients/host-resolver.ts";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import { hideSplitLogins, parseAddress } from "../../clients/nats/address.ts";
@@ -111,7 +112,10 @@ export async function checkJetstream(
   }
   try {
     const manager = await connection.jetstreamManager({ timeout: REPLY_TIMEOUT_MS, checkAPI: false });
-    const plan = planOf(environment.leaseNamespace ?? "default", environment.leaseReplicas);
+    const plan = planOf(
+      environment.leaseNamespace ?? namespaceOf(environment.cluster),
+      environment.leaseReplicas,
+    );
     const { replicas, stream } = planFor(plan, connection.info?.cluster);
     const probeStream = async () => (await countStreams(connection, plan, 1)) > 0;
     const found = await locateStream(manager, plan, probeStream).catch(async () => {

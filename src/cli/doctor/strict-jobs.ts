@@ -11,11 +11,6 @@ export async function checkStrictJobs(node: ClusterNode): Promise<readonly Findi
   const jobs = strictJobsOf(node);
   const { needed, reached } = node.stats().leases;
   if (reached === 0 || reached < needed) return [];
-  const idle = jobs.filter(({ running }) => running.length === 0);
-  // The node warns if it finds a holder in another cluster, and its warnings become findings.
-  await Promise.allSettled(
-    idle.slice(0, MAX_JOBS).map(({ name }) => node.strictNames.lookup(name, { timeoutMs: LOOKUP_MS })),
-  );
   const duplicated = jobs.filter(({ running }) => running.length > 1).slice(0, MAX_JOBS);
   return (await Promise.all(duplicated.map(({ name, running }) => checkHolders(node, name, running)))).flat();
 }

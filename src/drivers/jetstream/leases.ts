@@ -11,5 +11,7 @@ import { JetstreamLeaseStore } from "./store.ts";
  * @throws InvalidArgumentError if an option is invalid. The message names the option and never contains a password.
  */
 export function jetstreamLeases(options: JetstreamLeasesOptions = {}): LeaseStore {
-  return new JetstreamLeaseStore(checkJetstreamLeases(options));
+  const settings = checkJetstreamLeases(options);
+  const inNamespace = (bucket: string) => jetstreamLeases({ ...options, bucket });
+  return new JetstreamLeaseStore(settings, options.bucket === undefined ? inNamespace : undefined);
 }

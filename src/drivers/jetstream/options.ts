@@ -27,8 +27,8 @@ export interface JetstreamLeasesOptions extends Omit<NatsBusOptions, "connection
   /** Maximum difference between the clock rates of two machines: 0.01 is one percent. 0 to 0.2. Default 0.01. */
   readonly clockRateBound?: number | undefined;
   /**
-   * Names the stream, `rollcall-lease-<bucket>`, and its subjects, `rollcall-lease.<bucket>.>`. Clusters that share NATS servers
-   * each need their own bucket. 1 to 64 letters, digits, dashes and underscores. Default `default`.
+   * Names the stream, `rollcall-lease-<bucket>`, and its subjects, `rollcall-lease.<bucket>.>`. Clusters with the same bucket share
+   * their strict names. 1 to 64 letters, digits, dashes and underscores. Default: `ROLLCALL_LEASE_NAMESPACE`, or else the cluster's name.
    */
   readonly bucket?: string | undefined;
   /**

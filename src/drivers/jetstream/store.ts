@@ -17,9 +17,11 @@ export class JetstreamLeaseStore implements LeaseStore {
   readonly kind = "jetstream";
   readonly servers: readonly string[];
   readonly settings: LeaseSettings;
+  readonly inNamespace: LeaseStore["inNamespace"];
   readonly #jetstream: JetstreamLeasesSettings;
 
-  constructor(settings: JetstreamLeasesSettings) {
+  constructor(settings: JetstreamLeasesSettings, inNamespace?: LeaseStore["inNamespace"]) {
+    this.inNamespace = inNamespace;
     this.#jetstream = settings;
     this.settings = settings.lease;
     this.servers = [`JetStream ${settings.bucket}`];

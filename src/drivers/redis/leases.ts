@@ -25,5 +25,7 @@ export function redisLeases(
   servers: string | readonly string[],
   options: RedisLeasesOptions = {},
 ): LeaseStore {
-  return new RedisLeaseStore(checkRedisLeases(servers, options));
+  const settings = checkRedisLeases(servers, options);
+  const inNamespace = (namespace: string) => redisLeases(servers, { ...options, namespace });
+  return new RedisLeaseStore(settings, options.namespace === undefined ? inNamespace : undefined);
 }

@@ -28,15 +28,17 @@ export const RETRY_MS = { first: 10, last: 250 } as const;
 /** The maximum number of leases in one page of a listing, so that a page does not block the event loop at either end. */
 export const MAX_PAGE_ROWS = 2_048;
 
-/**
- * The check that a peer uses the same lease servers. A node asks each peer at most `maxTries` times, `pauseMs` apart. After
- * `maxEarlyTries`, it asks only about a lease that has outlasted a pause, so that short locks cannot use up all tries. A node runs
- * at most `maxLookups` lookups for its peers at a time, each for at most `lookupMs`.
- */
+/** The check that a peer uses the same lease servers. */
 export const SERVER_CHECK = {
-  maxTries: 10,
-  maxEarlyTries: 4,
+  /** How long grants wait for a peer's answer. A hung peer delays them this long, once. A slower peer that differs is found too late. */
+  waitMs: 2_000,
+  /** How long a late answer still counts. */
+  callMs: 10_000,
+  /** The least time between two questions to a peer that differs, or gave no verdict. */
   pauseMs: 1_000,
+  /** The pause after the servers have refused a probe for which grants wait. */
+  retryMs: 100,
+  /** The timeout of a probe, and of a lookup for a peer. A node runs at most `maxLookups` of those at a time. */
+  lookupMs: 5_000,
   maxLookups: 1_024,
-  lookupMs: 2_000,
 } as const;

@@ -22,7 +22,7 @@ export interface LeaseStats {
   readonly released: number;
   /** `register` and `lookup` calls that did not reach a majority. */
   readonly noQuorum: number;
-  /** Warnings about lease servers, about nodes that use other ones, and about other clusters that share them. */
+  /** Warnings about lease servers, and about nodes that use other ones. */
   readonly warnings: number;
 }
 

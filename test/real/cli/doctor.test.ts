@@ -114,7 +114,11 @@ test("`doctor` detects that a majority of lease servers lost their data, and exp
   const urls = [a, b, c].map(({ url }) => url);
   const bus = natsBus({ servers: nats.url });
   {
-    await using node = await startNode({ cluster: "x", bus, leases: redisLeases(urls, { ttlMs: TTL_MS }) });
+    await using node = await startNode({
+      cluster: "default",
+      bus,
+      leases: redisLeases(urls, { ttlMs: TTL_MS }),
+    });
     await node.strictNames.register("job", node.spawn(), { wait: true, timeoutMs: 20_000 });
     await eventually(() => node.stats().leases.reached === 3);
   }
@@ -139,32 +143,12 @@ test("`doctor` detects that a majority of lease servers lost their data, and exp
   // The result is the same after a node has connected, and both servers know that they must recover tokens from the
   // others. The third server refuses scripts, so that the node cannot recover them meanwhile.
   await c.ask("ACL", "SETUSER", "default", "-eval", "-evalsha");
-  await using _ = await startNode({ cluster: "x", bus, leases: redisLeases(urls, { ttlMs: TTL_MS }) });
+  await using _ = await startNode({ cluster: "default", bus, leases: redisLeases(urls, { ttlMs: TTL_MS }) });
   for (const server of [a, b]) {
     const needsFloor = () => server.ask("HGET", "rollcall:{default}:state", "needsFloor");
     await eventually(async () => (await needsFloor()) === "1");
   }
   expectClosed(await doctor(variables));
-});
-
-test("`doctor` names a strict singleton that another cluster holds", async () => {
-  await using nats = await NatsServer.start();
-  await using redis = await RedisServer.start();
-  const start = (cluster: string) =>
-    startNode({
-      cluster,
-      bus: natsBus({ servers: nats.url }),
-      leases: redisLeases(redis.url),
-      logger: { debug() {}, info() {}, warn() {}, error: console.error },
-    });
-  await using staging = await start("staging");
-  await using shop = await start("shop");
-  await staging.singleton("billing", () => {}, { strict: true }).ready({ timeoutMs: 30_000 });
-  shop.singleton("billing", () => {}, { strict: true });
-  const { lines } = await doctor({ NATS_URL: nats.url, REDIS_URLS: redis.url, ROLLCALL_CLUSTER: "shop" });
-  expect(lines.join("\n")).toContain(
-    `warn leases: "billing" on ${staging.id}: A strict name is held in another cluster`,
-  );
 });
 
 test("`doctor` detects missing NATS permissions and a max_payload that is too small", async () => {

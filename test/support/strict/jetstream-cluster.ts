@@ -37,7 +37,10 @@ export class JetstreamCluster<N extends number> implements LeaseFixture {
     const nats = await startNatsCluster({ size: 3, jetstream: true, proxied });
     try {
       const servers = nats.servers.map(({ url }) => url);
-      const leases = { kind: "jetstream", options: { servers, replicas: 3, ttlMs } } as const;
+      const leases = {
+        kind: "jetstream",
+        options: { servers, replicas: 3, ttlMs, bucket: "default" },
+      } as const;
       const { settings } = leasesOf(leases);
       return new JetstreamCluster(nats, await startLeaseWorkers(size, leases), settings);
     } catch (error) {

@@ -112,7 +112,6 @@ export class QuorumNode implements AsyncDisposable {
         });
         return;
       }
-      case "blocked":
       case "warning":
         return;
       default:

@@ -55,7 +55,8 @@ export class StrictCluster<N extends number> implements LeaseFixture {
   ): Promise<StrictCluster<N>> {
     const redis = await Promise.all(Array.from({ length: servers }, () => RedisServer.start()));
     try {
-      const leases = { kind: "redis", servers: redis.map(({ url }) => url), options: { ttlMs } } as const;
+      const options = { ttlMs, namespace: "default" };
+      const leases = { kind: "redis", servers: redis.map(({ url }) => url), options } as const;
       const { settings } = leasesOf(leases);
       return new StrictCluster(redis, await startLeaseWorkers(size, leases, node), settings);
     } catch (error) {

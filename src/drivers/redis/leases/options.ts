@@ -23,8 +23,8 @@ export interface RedisLeasesOptions {
    */
   readonly serverStepMs?: number | undefined;
   /**
-   * Part of every key: `rollcall:{<namespace>}:…`. Clusters that share servers each need their own namespace. 1 to 64 letters,
-   * digits, dots, dashes and underscores. Default `default`.
+   * Part of every key: `rollcall:{<namespace>}:…`. Clusters with the same namespace share their strict names. 1 to 64 letters,
+   * digits, dots, dashes and underscores. Default: `ROLLCALL_LEASE_NAMESPACE`, or else the cluster's name.
    */
   readonly namespace?: string | undefined;
   /** Passed to `tls.connect` for `rediss://` servers. Use it for a private certificate authority or a client certificate. */

@@ -23,9 +23,11 @@ export class RedisLeaseStore implements LeaseStore {
   readonly kind = "redis";
   readonly servers: readonly string[];
   readonly settings: LeaseSettings;
+  readonly inNamespace: LeaseStore["inNamespace"];
   readonly #redis: RedisLeasesSettings;
 
-  constructor(settings: RedisLeasesSettings) {
+  constructor(settings: RedisLeasesSettings, inNamespace?: LeaseStore["inNamespace"]) {
+    this.inNamespace = inNamespace;
     this.#redis = settings;
     this.settings = settings.lease;
     this.servers = settings.addresses.map(({ text }) => text);

@@ -251,7 +251,7 @@ test.concurrent("a holder loses its strict name with the stream, and can registe
 }, async () => {
   const servers = own(await NatsServer.start({ jetstream: true })).url;
   const leases = jetstreamLeases({ servers, ttlMs: SHORT_TTL_MS, replicas: 1 });
-  await using node = await startNode({ cluster: "lost-stream", bus: natsBus({ servers }), leases });
+  await using node = await startNode({ cluster: "default", bus: natsBus({ servers }), leases });
   const wait = { wait: true, timeoutMs: WAIT_TIMEOUT_MS };
   const holder = node.spawn();
   const { token } = await node.strictNames.register("x", holder, wait);

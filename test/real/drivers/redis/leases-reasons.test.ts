@@ -17,7 +17,7 @@ async function join(urls: string[]) {
   const warn = (details: object): void => void ("warning" in details && warnings.push(`${details.warning}`));
   const node = own(
     await startNode({
-      cluster: "reasons",
+      cluster: "default",
       bus: natsBus({ servers: nats().url }),
       leases: redisLeases(urls, { ttlMs: 3_000 }),
       logger: { debug() {}, info() {}, warn, error: warn },
@@ -52,7 +52,9 @@ test("the error, the warning and doctor name copied data, and emptying the copie
   const { node, says, warnings } = await join(redis);
   const lock = () => node.strictNames.withLock("x", ({ token }) => token, { timeoutMs: WAIT_TIMEOUT_MS });
   const doctor = async () =>
-    JSON.stringify(await checkRedis({ redis, leases: "redis" } as unknown as Environment));
+    JSON.stringify(
+      await checkRedis({ cluster: "default", redis, leases: "redis" } as unknown as Environment),
+    );
   const token = await lock();
   await eventually(() => node.stats().leases.reached === 3);
   for (const { port } of copies)

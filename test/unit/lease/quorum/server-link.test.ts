@@ -28,6 +28,18 @@ function item(name: string, claim: number): AcquireItem {
   return { name, claim, proposal: 1, value: new Uint8Array(), ticket: undefined };
 }
 
+test("a lookup does not overtake the node's own release", () => {
+  const { link, sent } = setUp();
+  link.queueRelease({ name: "x", claim: 1, leave: true });
+  link.read(
+    "x",
+    () => false,
+    () => {},
+  );
+  link.endStep();
+  expect(sent().map(({ request }) => request.kind)).toEqual(["release", "read"]);
+});
+
 describe("batching requests to acquire leases", () => {
   test("simultaneous requests to acquire leases are sent to the server as one batch", () => {
     const { link, sent } = setUp();

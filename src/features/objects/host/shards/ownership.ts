@@ -42,7 +42,8 @@ interface ShardWaiter {
   isAwaited(): boolean;
   /** True for a call, which can go to whichever host owns the shard. */
   readonly followsOwner?: boolean;
-  notify(isOwned: boolean): void;
+  /** @param error why this node did not get the shard's name */
+  notify(isOwned: boolean, error?: unknown): void;
 }
 interface RequestedShard {
   readonly phase: "asked";
@@ -254,6 +255,7 @@ export class Ownership {
     const waiting = [waiter];
     this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
     const wait = asInternal({ wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal });
+    let failure: unknown;
     try {
       let aborted: Promise<unknown> | undefined;
       for (let hold = this.#options.hold?.() ?? transitWait?.(shard); hold; hold = transitWait?.(shard)) {
@@ -275,6 +277,7 @@ export class Ownership {
       if (transitWait?.(shard) !== undefined) void this.#close(shard, true);
       else this.#options.onChanged();
     } catch (error) {
+      failure = error;
       this.#shards.delete(shard);
       // The shard was assigned elsewhere and back. States that wait for it have no other host to go to.
       if (controller.signal.aborted && this.#assigned.has(shard)) {
@@ -287,7 +290,7 @@ export class Ownership {
       }
     }
     const isOwned = this.#shards.get(shard)?.phase === "held";
-    for (const queued of waiting) queued.notify(isOwned);
+    for (const queued of waiting) queued.notify(isOwned, failure);
     // The shard may have been reassigned in the meantime.
     if (!this.#assigned.has(shard) || this.#leaving.signal.aborted) this.#reconcile();
   }

@@ -18,11 +18,13 @@ import { isRecord, looseFields } from "../../kernel/validation/unknown-fields.ts
 import type { BusConnectOptions } from "../port.ts";
 import { BuiltInNatsClient } from "./built-in-client.ts";
 import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
+import type { MutualLogin } from "./link.ts";
 
 interface DialOptions {
   readonly settings: NatsSettings;
   readonly link?: Pick<NatsLinkSettings, "onDown" | "onUp">;
   readonly beside?: BuiltInNatsClient;
+  readonly mutualLogin?: MutualLogin;
   readonly redialDelayMs?: () => number;
   /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number;
@@ -44,6 +46,7 @@ export async function dial(plan: DialOptions, options: BusConnectOptions): Promi
       pingServers,
       beside,
       isEmbedded: plan.link !== undefined,
+      mutualLogin: plan.mutualLogin,
       redialDelayMs,
       pingMs,
     },

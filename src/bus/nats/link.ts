@@ -24,6 +24,16 @@ import { isRecord } from "../../kernel/validation/unknown-fields.ts";
 import { plainView } from "../../kernel/values/msgpack.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 
+/**
+ * A login in which the server proves itself too. The link sends nothing else until it resolves.
+ * @param ask sends a command, and resolves with the server's latest INFO when the server has processed it
+ */
+export type MutualLogin = (
+  socket: Socket,
+  greeting: unknown,
+  ask: (command: string) => Promise<unknown>,
+) => Promise<void>;
+
 interface LinkOptions {
   /** The address to connect to: an IP address, unless the host name could not be resolved. */
   readonly address: string;
@@ -32,6 +42,7 @@ interface LinkOptions {
   readonly certificateNames: readonly [string, ...string[]];
   readonly clientName: string;
   readonly authenticator: Authenticator | undefined;
+  readonly mutualLogin?: MutualLogin | undefined;
   readonly tls: TlsSetting;
   /** Timeout for each step of the handshake: the greeting and the login. */
   readonly timeoutMs: number;
@@ -235,7 +246,7 @@ export class Link implements ServerSink {
   }
 
   async #logIn(): Promise<void> {
-    const { clientName, timeoutMs } = this.#options;
+    const { clientName, mutualLogin } = this.#options;
     const headers = this.#info?.headers === true;
     const options = {
       protocol: 1,
@@ -250,10 +261,20 @@ export class Link implements ServerSink {
       tls_required: isTlsRequired(this.#options.tls),
       ...this.#credentials(),
     };
-    this.command(`CONNECT ${JSON.stringify(options)}\r\n`);
-    await this.#runStep(`no answer to the login within ${timeoutMs} ms`, (step) => {
+    const connect = `CONNECT ${JSON.stringify(options)}\r\n`;
+    if (mutualLogin === undefined) await this.#ask(connect);
+    else {
+      await mutualLogin(this.#socket, this.#info, (command) => this.#ask(command));
+      this.command(connect);
+    }
+  }
+
+  async #ask(command: string): Promise<NatsServerInfo | undefined> {
+    this.command(command);
+    await this.#runStep(`no answer to the login within ${this.#options.timeoutMs} ms`, (step) => {
       this.ping().then(step.resolve, step.reject);
     });
+    return this.#info;
   }
 
   #credentials(): object {

@@ -16,6 +16,7 @@ const QUICK = [
   "real/addons/socket-io/contract-",
   "real/addons/socket-io/delivery.",
   "real/addons/socket-io/recovery.",
+  "real/bus/embedded-key",
   "real/bus/embedded-takeover.",
   "real/bus/nats-contract.",
   "real/cli/services.",

@@ -2,6 +2,8 @@ import type { Server, Socket } from "node:net";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
 import { type Clock, waitAtMost } from "../../kernel/time/clock.ts";
 import { SubscriberIndex } from "../subscriber-index.ts";
+import { BROKER_INFO_FIELD, BROKER_VERSION, challenge } from "./handshake.ts";
+import type { ReadKey } from "./key.ts";
 import type { BrokerLimits } from "./limits.ts";
 import { Session, type Subscription } from "./session.ts";
 import { CANDIDATES_SUBJECT, encodeHandover, SUCCESSION_SUBJECT, SUCCESSOR_REQUEST } from "./succession.ts";
@@ -11,10 +13,6 @@ import { CANDIDATES_SUBJECT, encodeHandover, SUCCESSION_SUBJECT, SUCCESSOR_REQUE
  * advisories.
  */
 export const DISCONNECT_SUBJECT = "$ROLLCALL.DISCONNECT";
-
-/** The INFO field that identifies a Rollcall broker. Its value is the version of the embedded bus protocol. */
-export const BROKER_INFO_FIELD = "rollcall_broker";
-export const BROKER_VERSION = 1;
 
 /** How long clients have to read pending output after the broker closes their connection. */
 const CLOSE_GRACE_MS = 500;
@@ -42,6 +40,7 @@ interface BrokerOptions {
   readonly id: string;
   /** The client name of the hosting node. */
   readonly name: string;
+  readonly readKey: ReadKey;
   readonly limits: BrokerLimits;
   readonly clock: Clock;
   readonly service: HostService | undefined;
@@ -50,12 +49,14 @@ interface BrokerOptions {
 
 /**
  * A message broker for the subset of core NATS that the nodes of one machine need: publish and subscribe with wildcards, queue
- * groups, headers and "no responders". It has no accounts, clustering or persistence.
+ * groups, headers and "no responders". It admits only clients with its key, and has no clustering or persistence.
  */
 export class Broker {
   readonly #options: BrokerOptions;
   readonly #subscribers = new SubscriberIndex<Subscription>();
-  readonly #sessions = new Map<Session, Socket>();
+  readonly #sessions = new Set<Session>();
+  /** The connections that have not yet proved the key, oldest first, with the greeting of each. */
+  readonly #unproven = new Map<Session, object>();
   /** Number of connections per client name. A disconnect advisory is sent when the last one ends. */
   readonly #names = new Map<string, number>();
   #dirty: Session[] = [];
@@ -136,7 +137,20 @@ export class Broker {
     this.#options.onSlowClient(clientName, pendingBytes);
   }
 
+  /**
+   * Gives a place to a client that has proved the key, and sends it the host's proof.
+   * @returns false if the client was refused instead
+   */
+  admit(session: Session, proof: string): boolean {
+    if (this.#refuseIfFull(session)) return false;
+    session.sendInfo({ ...this.#unproven.get(session), server_name: this.#options.name, proof });
+    this.#unproven.delete(session);
+    this.#sessions.add(session);
+    return true;
+  }
+
   forget(session: Session): void {
+    this.#unproven.delete(session);
     if (!this.#sessions.delete(session)) return;
     for (const subscription of session.dropSubscriptions()) this.remove(subscription);
     if (this.#releaseName(session.name) && !this.#closing) this.#publishDisconnect(session.name);
@@ -168,7 +182,7 @@ export class Broker {
   async close(): Promise<void> {
     this.#closing = true;
     const closed = new Promise<void>((resolve) => this.#options.server.close(() => resolve()));
-    for (const session of [...this.#sessions.keys()]) session.close();
+    for (const session of [...this.#sessions, ...this.#unproven.keys()]) session.close();
     await closed;
   }
 
@@ -181,8 +195,9 @@ export class Broker {
   }
 
   #accept(socket: Socket): void {
-    const { limits } = this.#options;
-    const session = new Session(this, socket, limits);
+    const { limits, readKey } = this.#options;
+    const asked = challenge(socket, readKey);
+    const session = new Session(this, socket, limits, asked);
     socket.setNoDelay(true);
     // Ignore errors. The `close` event that follows does the cleanup.
     socket.on("error", () => undefined);
@@ -190,34 +205,39 @@ export class Broker {
       this.forget(session);
       this.#flush();
     });
-    if (this.#closing || this.#sessions.size >= limits.clients) {
-      session.refuse("maximum connections exceeded");
-      return;
-    }
-    this.#sessions.set(session, socket);
+    if (this.#refuseIfFull(session)) return;
+    // The oldest gives way, so that idle strangers cannot keep a node out.
+    if (this.#unproven.size >= limits.clients) this.#unproven.keys().next().value?.destroy();
     socket.on("data", (chunk: Buffer) => {
       session.receive(chunk);
       this.#flush();
     });
     this.#lastClient += 1;
-    session.sendInfo(this.#info(this.#lastClient));
-    this.#expectConnect(session, socket);
+    const greeting = { ...this.#info(this.#lastClient), nonce: asked.nonce };
+    this.#unproven.set(session, greeting);
+    session.sendInfo(greeting);
+    this.#expectProof(session, socket);
     this.#flush();
   }
 
-  #expectConnect(session: Session, socket: Socket): void {
+  #refuseIfFull(session: Session): boolean {
+    const isFull = this.#closing || this.#sessions.size >= this.#options.limits.clients;
+    if (isFull) session.refuse("maximum connections exceeded");
+    return isFull;
+  }
+
+  #expectProof(session: Session, socket: Socket): void {
     const { clock, limits } = this.#options;
     const cancel = afterActiveTime(clock, limits.connectMs, () => {
-      if (!session.hasConnected) session.refuse(`no CONNECT within ${limits.connectMs} ms`);
+      if (session.awaitsProof) session.refuse(`no CONNECT within ${limits.connectMs} ms`);
     });
     socket.on("close", cancel);
   }
 
   #info(clientId: number): object {
-    const { id, name, port, limits } = this.#options;
+    const { id, port, limits } = this.#options;
     return {
       server_id: id,
-      server_name: name,
       version: "2.9.0",
       proto: 1,
       host: "127.0.0.1",

@@ -1,7 +1,10 @@
+import { KEY_REFUSAL } from "./handshake.ts";
 import type { BrokerLimits } from "./limits.ts";
 
 /** Receives a client's parsed commands. Strings are latin1, one character per byte, so any bytes round-trip unchanged. */
 export interface CommandSink {
+  /** While this is true, any command but CONNECT is a violation, before its payload is buffered. */
+  readonly awaitsProof?: boolean;
   onConnect(json: Buffer): void;
   onPing(): void;
   onSubscribe(subject: string, queue: string | undefined, sid: string): void;
@@ -12,6 +15,7 @@ export interface CommandSink {
 
 /** A protocol error, worded as in NATS. It ends the connection, because the start of the next command is unknown. */
 type Violation =
+  | typeof KEY_REFUSAL
   | "Unknown Protocol Operation"
   | "Parser Error"
   | "Maximum Control Line Exceeded"
@@ -97,6 +101,7 @@ export class CommandParser {
     const end = buffer[lineEnd - 1] === CR && lineEnd > start ? lineEnd - 1 : lineEnd;
     const nameEnd = fieldEnd(buffer, start, end);
     const after = lineEnd + 1;
+    if (this.#sink.awaitsProof && !isWord(buffer, start, "CONNECT")) return this.#refuse(KEY_REFUSAL, after);
     switch (nameEnd - start) {
       case 3:
         if (isWord(buffer, start, "PUB")) return this.#publish(buffer, start, nameEnd, end, after, false);

@@ -3,15 +3,17 @@ import { BusClosedError } from "../../kernel/errors/errors.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { Clock } from "../../kernel/time/clock.ts";
 import { Broker, type HostService } from "./broker.ts";
+import type { ReadKey } from "./key.ts";
 import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
 
-/** Never listen on any other address: the broker has no authentication. */
+/** Never listen on any other address: the broker has no encryption. */
 const LOOPBACK = "127.0.0.1";
 
 interface HostOptions {
   readonly port: number;
   /** The client name of this node. */
   readonly name: string;
+  readonly readKey: ReadKey;
   readonly clock: Clock;
   readonly random: Random;
   readonly limits?: Partial<BrokerLimits> | undefined;
@@ -62,7 +64,7 @@ export class Host {
   async #try(): Promise<boolean> {
     if (this.#broker !== undefined) return true;
     if (this.#closed) return false;
-    const { port, name, clock, random, limits, beginService } = this.#options;
+    const { port, name, readKey, clock, random, limits, beginService } = this.#options;
     const server = createServer({ noDelay: true });
     if (!(await listen(server, port))) return false;
     this.#broker = new Broker({
@@ -71,6 +73,7 @@ export class Host {
       // Include the time, so that the id differs at each start even with a seeded random generator.
       id: `rollcall-${Math.floor(clock.now().wallMs).toString(36)}-${random.u32().toString(36)}${random.u32().toString(36)}`,
       name,
+      readKey,
       limits: { ...BROKER_LIMITS, ...limits },
       clock,
       service: beginService?.(),

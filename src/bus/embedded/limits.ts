@@ -9,11 +9,14 @@ export interface BrokerLimits {
    * memory. With a lower value, a client that stalls for a second under load would lose its connection.
    */
   readonly pendingBytes: number;
-  /** Maximum number of connections, including those that have not sent CONNECT. More than the nodes that one machine runs. */
+  /**
+   * Maximum number of clients that have proved the key. More than the nodes that one machine runs. As many more may be in their
+   * handshake, as all are after a takeover.
+   */
   readonly clients: number;
   /**
-   * How long a client may take to send CONNECT, in milliseconds. Longer than any client's connect timeout, so it affects only
-   * clients that never will. Without it, idle connections would use up the `clients` limit.
+   * How long a client may take to prove the key, in milliseconds. Longer than any client's connect timeout, so it affects only
+   * clients that never will.
    */
   readonly connectMs: number;
   /** More than the topics and presences that a node can hold with its default limits. */

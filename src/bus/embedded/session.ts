@@ -3,6 +3,7 @@ import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 import type { Broker } from "./broker.ts";
 import { CommandParser, type CommandSink } from "./command-parser.ts";
+import { type Challenge, KEY_REFUSAL } from "./handshake.ts";
 import type { BrokerLimits } from "./limits.ts";
 
 export interface Subscription {
@@ -30,8 +31,9 @@ export class Session implements CommandSink {
   readonly #parser: CommandParser;
   readonly #outbox = new WriteBuffer();
   readonly #subscriptions = new Map<string, Subscription>();
+  /** Undefined once the client has proved the key. */
+  #challenge: Challenge | undefined;
   #name = "";
-  #hasConnected = false;
   #echo = true;
   #verbose = false;
   #pedantic = true;
@@ -39,7 +41,8 @@ export class Session implements CommandSink {
   #noResponders = false;
   #ended = false;
 
-  constructor(broker: Broker, socket: Socket, limits: BrokerLimits) {
+  constructor(broker: Broker, socket: Socket, limits: BrokerLimits, challenge: Challenge) {
+    this.#challenge = challenge;
     this.#broker = broker;
     this.#socket = socket;
     this.#limits = limits;
@@ -50,9 +53,8 @@ export class Session implements CommandSink {
     return this.#name;
   }
 
-  /** True once the client has sent CONNECT with its name and options. */
-  get hasConnected(): boolean {
-    return this.#hasConnected;
+  get awaitsProof(): boolean {
+    return this.#challenge !== undefined;
   }
 
   get echo(): boolean {
@@ -65,7 +67,6 @@ export class Session implements CommandSink {
 
   sendInfo(info: object): void {
     this.#sendLine(`INFO ${JSON.stringify(info)}`);
-    this.flush();
   }
 
   receive(chunk: Buffer): void {
@@ -152,10 +153,15 @@ export class Session implements CommandSink {
       this.refuse("Parser Error");
       return;
     }
+    if (this.#challenge !== undefined) {
+      const proof = this.#challenge.answer(options);
+      if (proof === undefined) this.refuse(KEY_REFUSAL);
+      else if (this.#broker.admit(this, proof)) this.#challenge = undefined;
+      return;
+    }
     const { name, echo, verbose, pedantic, headers, no_responders } = looseFields<
       "name" | "echo" | "verbose" | "pedantic" | "headers" | "no_responders"
     >(options);
-    this.#hasConnected = true;
     this.#echo = echo !== false;
     this.#verbose = verbose === true;
     this.#pedantic = pedantic !== false;

@@ -99,7 +99,7 @@ export class SuccessorCandidate {
   }
 }
 
-/** Returns no fields for malformed data, because any program on this machine can publish to these subjects. */
+/** Returns no fields for malformed data, because any client of the bus can publish to these subjects. */
 function fieldsOf(data: Uint8Array): readonly unknown[] {
   try {
     const fields = unpack(data);

@@ -1,6 +1,7 @@
-import { createConnection } from "node:net";
+import { createConnection, type Socket } from "node:net";
 import { expect, test } from "vitest";
 import { embeddedBus } from "../../../src/index.ts";
+import { admittedSocket, BUS_KEY } from "../../support/network/bus-key.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
@@ -24,7 +25,7 @@ const SUBSCRIBED = [
 const PUBLISHED = ["a>b.c", "a.>b", "a*b", "a.b", "a..b", ".a", "a.", "a.*", "a.>", "*", ">"];
 
 /** Subscribes and publishes to all test subjects, and returns the broker's output after its greeting. */
-function brokerOutput(port: number, pedantic: boolean): Promise<readonly string[]> {
+function brokerOutput(socket: Socket, pedantic: boolean): Promise<readonly string[]> {
   const commands = [
     `CONNECT ${JSON.stringify({ verbose: false, pedantic })}`,
     ...SUBSCRIBED.map((subject, sid) => `SUB ${subject} ${sid}`),
@@ -32,7 +33,6 @@ function brokerOutput(port: number, pedantic: boolean): Promise<readonly string[
     "PING",
   ];
   return new Promise((resolve, reject) => {
-    const socket = createConnection({ host: "127.0.0.1", port });
     let text = "";
     socket.on("error", reject);
     socket.on("data", (chunk) => {
@@ -40,7 +40,12 @@ function brokerOutput(port: number, pedantic: boolean): Promise<readonly string[
       if (!text.includes("PONG")) return;
       socket.destroy();
       // The delivery order among several subscribers is unspecified.
-      resolve(text.split("\r\n").slice(1).sort());
+      resolve(
+        text
+          .split("\r\n")
+          .filter((line) => !line.startsWith("INFO"))
+          .sort(),
+      );
     });
     socket.write(commands.map((command) => `${command}\r\n`).join(""));
   });
@@ -49,11 +54,11 @@ function brokerOutput(port: number, pedantic: boolean): Promise<readonly string[
 test("the embedded broker accepts the same subjects as nats-server", async () => {
   const server = await NatsServer.start();
   const port = await freePort();
-  const host = await BusPeer.connect(embeddedBus({ port }), "host@1");
+  const host = await BusPeer.connect(embeddedBus({ port, key: BUS_KEY }), "host@1");
   try {
     for (const pedantic of [false, true]) {
-      const said = await brokerOutput(port, pedantic);
-      expect(said).toEqual(await brokerOutput(server.port, pedantic));
+      const said = await brokerOutput(await admittedSocket(port), pedantic);
+      expect(said).toEqual(await brokerOutput(createConnection(server.port, "127.0.0.1"), pedantic));
       expect(said).toContain("MSG a>b.c 0 0");
     }
   } finally {

@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { embeddedBusWithLimits } from "../../../src/bus/embedded/bus.ts";
 import type { BrokerLimits } from "../../../src/bus/embedded/limits.ts";
 import { eventually } from "../../support/eventually.ts";
+import { admittedSocket, answerTo, BUS_KEY, proxyForPlainClients } from "../../support/network/bus-key.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { testOnLinux } from "../../support/optional.ts";
@@ -18,13 +19,18 @@ afterEach(async () => {
 });
 
 async function startHost(limits: Partial<BrokerLimits> = {}): Promise<BusPeer> {
-  const peer = await BusPeer.connect(embeddedBusWithLimits(port, limits), "host@1");
+  const peer = await BusPeer.connect(
+    embeddedBusWithLimits(port, limits, undefined, () => BUS_KEY),
+    "host@1",
+  );
   disposables.push({ [Symbol.asyncDispose]: () => peer.connection.close() });
   return peer;
 }
 
 async function connectClient(name: string, options: object = {}): Promise<NatsConnection> {
-  const client = await connect({ servers: `127.0.0.1:${port}`, name, ...options });
+  const proxy = await proxyForPlainClients(port);
+  disposables.push(proxy);
+  const client = await connect({ servers: `127.0.0.1:${proxy.port}`, name, ...options });
   disposables.push({ [Symbol.asyncDispose]: () => client.close() });
   return client;
 }
@@ -35,8 +41,12 @@ class RawClient {
   closed = false;
   readonly socket: Socket;
 
-  constructor() {
-    this.socket = createConnection({ host: "127.0.0.1", port });
+  static async admitted(): Promise<RawClient> {
+    return new RawClient(await admittedSocket(port));
+  }
+
+  constructor(socket = createConnection({ host: "127.0.0.1", port })) {
+    this.socket = socket;
     this.socket.on("data", (chunk) => {
       this.text += chunk.toString("latin1");
     });
@@ -52,7 +62,7 @@ class RawClient {
   }
 }
 
-describe("the embedded broker speaks core NATS to any client", () => {
+describe("the embedded broker speaks core NATS to any client with the key", () => {
   test("the embedded broker supports request-reply, queue groups, headers and auto-unsubscribe", async () => {
     await startHost();
     const [a, b] = [await connectClient("a"), await connectClient("b")];
@@ -114,8 +124,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
 
   test("the embedded broker ends a subscription at once if it has already met its UNSUB maximum", async () => {
     await startHost();
-    const raw = new RawClient();
-    await raw.says("INFO");
+    const raw = await RawClient.admitted();
     const publish = "PUB t 0\r\n\r\n";
     raw.socket.write(
       `CONNECT {}\r\nSUB t 1\r\nUNSUB 1 2\r\n${publish.repeat(4)}SUB t 2\r\n${publish.repeat(2)}UNSUB 2 1\r\n`,
@@ -128,8 +137,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
 
   test("the embedded broker's wildcard `>` matches one or more subject segments, and `*` exactly one", async () => {
     await startHost();
-    const raw = new RawClient();
-    await raw.says("INFO");
+    const raw = await RawClient.admitted();
     raw.socket.write("CONNECT {}\r\nSUB a.> 1\r\nSUB a.*.c 2\r\nSUB a.b* 3\r\n");
     for (const subject of ["a", "a.b", "a.b.c", "a.bx", "b.a", "a.b*"])
       raw.socket.write(`PUB ${subject} 0\r\n\r\n`);
@@ -157,8 +165,7 @@ describe("the embedded broker with misbehaving clients", () => {
     async (_label, garbage, error) => {
       const host = await startHost();
       await host.listen("t.ok");
-      const raw = new RawClient();
-      await raw.says("INFO");
+      const raw = await RawClient.admitted();
       raw.socket.write(Buffer.from(garbage, "latin1"));
       await raw.says(`-ERR '${error}'`);
       await eventually(() => raw.closed);
@@ -171,7 +178,7 @@ describe("the embedded broker with misbehaving clients", () => {
 
   test("the embedded broker rejects an invalid subject and keeps the connection", async () => {
     await startHost();
-    const raw = new RawClient();
+    const raw = await RawClient.admitted();
     raw.socket.write(
       "CONNECT {}\r\nSUB a..b 1\r\nSUB a.>.b 2\r\nPUB .a 0\r\n\r\nPUB $ROLLCALL.DISCONNECT 0\r\n\r\nPING\r\n",
     );
@@ -187,8 +194,7 @@ describe("the embedded broker with misbehaving clients", () => {
 
   test("the embedded broker disconnects a slow consumer at the buffer limit, with a warning", async () => {
     const host = await startHost({ pendingBytes: 1_000_000 });
-    const raw = new RawClient();
-    await raw.says("INFO");
+    const raw = await RawClient.admitted();
     raw.socket.write('CONNECT {"name":"sleeper@1"}\r\nSUB t.flood 1\r\nPING\r\n');
     await raw.says("PONG");
     raw.socket.pause();
@@ -211,8 +217,7 @@ describe("the embedded broker with misbehaving clients", () => {
 
   test("the embedded broker enforces a client's buffer limit in the middle of a burst", async () => {
     const host = await startHost({ pendingBytes: 1_000_000 });
-    const raw = new RawClient();
-    await raw.says("INFO");
+    const raw = await RawClient.admitted();
     const subscriptions = Array.from({ length: 500 }, (_, index) => `SUB t.many ${index}\r\n`).join("");
     raw.socket.write(`CONNECT {"name":"flooder@1"}\r\n${subscriptions}PING\r\n`);
     await raw.says("PONG");
@@ -226,15 +231,14 @@ describe("the embedded broker with misbehaving clients", () => {
 
   test("the embedded broker limits clients and subscriptions, and its errors name the limit", async () => {
     await startHost({ clients: 3, subscriptionsPerClient: 10 });
-    const greedy = new RawClient();
+    const greedy = await RawClient.admitted();
     greedy.socket.write(
       `CONNECT {}\r\n${Array.from({ length: 11 }, (_, index) => `SUB t ${index}\r\n`).join("")}`,
     );
     await greedy.says("-ERR 'maximum subscriptions exceeded'");
     await eventually(() => greedy.closed);
-    const [second, third] = [new RawClient(), new RawClient()];
-    await second.says("INFO");
-    await third.says("INFO");
+    await RawClient.admitted();
+    await RawClient.admitted();
     const fourth = new RawClient();
     await fourth.says("-ERR 'maximum connections exceeded'");
     await eventually(() => fourth.closed);
@@ -242,13 +246,9 @@ describe("the embedded broker with misbehaving clients", () => {
 
   test("the embedded broker drops clients that never send CONNECT, but keeps idle ones", async () => {
     await startHost({ clients: 4, connectMs: 300 });
-    const quiet = new RawClient();
-    quiet.socket.write("CONNECT {}\r\n");
-    await quiet.says("INFO");
+    const quiet = await RawClient.admitted();
     const idle = [new RawClient(), new RawClient()];
-    idle[1]?.socket.write("PING\r\n");
-    for (const client of idle) await client.says("INFO");
-    await new RawClient().says("-ERR 'maximum connections exceeded'");
+    idle[1]?.socket.write("CONNECT ");
     for (const client of idle) await client.says("-ERR 'no CONNECT within 300 ms'");
     await eventually(() => idle.every((client) => client.closed));
     await new RawClient().says("INFO");
@@ -259,7 +259,7 @@ describe("the embedded broker with misbehaving clients", () => {
     await startHost({ connectMs: 200 });
     const raw = new RawClient();
     await raw.says("INFO");
-    raw.socket.write("CONNECT {}\r\nPING\r\n");
+    raw.socket.write(`${answerTo(raw.text, raw.socket)}PING\r\n`);
     // Blocks the event loop, so that the timer fires before the socket is read.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
     await raw.says("PONG");
@@ -271,9 +271,9 @@ describe("the embedded broker with misbehaving clients", () => {
   test("the embedded broker ignores commands that follow a rejected one in the same packet", async () => {
     const host = await startHost({ subscriptionsPerClient: 10 });
     await host.listen("t.ok");
-    const unreadable = new RawClient();
+    const unreadable = await RawClient.admitted();
     unreadable.socket.write('CONNECT {\r\nCONNECT {"name":"node@1"}\r\nSUB t.gone 1\r\nPUB t.ok 2\r\nno\r\n');
-    const greedy = new RawClient();
+    const greedy = await RawClient.admitted();
     const tooMany = Array.from({ length: 11 }, (_, index) => `SUB t ${index}\r\n`).join("");
     greedy.socket.write(`CONNECT {}\r\n${tooMany}SUB t.gone 11\r\n`);
     await eventually(() => unreadable.closed && greedy.closed);

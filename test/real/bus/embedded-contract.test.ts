@@ -1,8 +1,9 @@
 import { embeddedBus } from "../../../src/index.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
+import { BUS_KEY, proxyForNodes } from "../../support/network/bus-key.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
-import { TcpProxy } from "../../support/network/tcp-proxy.ts";
+import type { TcpProxy } from "../../support/network/tcp-proxy.ts";
 
 /**
  * Starts a broker host, and a proxy for each other peer. A cut proxy keeps listening, so its peer finds the port in use
@@ -10,15 +11,15 @@ import { TcpProxy } from "../../support/network/tcp-proxy.ts";
  */
 async function embeddedHarness(): Promise<BusHarness> {
   const port = await freePort();
-  const host = await BusPeer.connect(embeddedBus({ port }), "host");
+  const host = await BusPeer.connect(embeddedBus({ port, key: BUS_KEY }), "host");
   const proxies = new Map<string, TcpProxy>();
   const peers: BusPeer[] = [];
   return {
     echoes: false,
     async connect(name, options) {
-      const proxy = await TcpProxy.start(port);
+      const proxy = await proxyForNodes(port);
       proxies.set(name, proxy);
-      const peer = await BusPeer.connect(embeddedBus({ port: proxy.port }), name, options);
+      const peer = await BusPeer.connect(embeddedBus({ port: proxy.port, key: BUS_KEY }), name, options);
       peers.push(peer);
       return peer;
     },

@@ -7,9 +7,9 @@ import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
 import { RealClock } from "../../support/clocks/real-clock.ts";
 import { pause } from "../../support/eventually.ts";
+import { BUS_KEY, proxyForNodes } from "../../support/network/bus-key.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
-import { TcpProxy } from "../../support/network/tcp-proxy.ts";
 
 /** One host for each TTL. */
 const hosts = new Map<number, Promise<{ bus: EmbeddedBus; peer: BusPeer }>>();
@@ -18,7 +18,12 @@ afterAll(async () => {
 });
 
 async function startHost(settings: LeaseSettings) {
-  const { bus } = withLeases(embeddedBus({ port: await freePort() }), "host", new RealClock(), settings);
+  const { bus } = withLeases(
+    embeddedBus({ port: await freePort(), key: BUS_KEY }),
+    "host",
+    new RealClock(),
+    settings,
+  );
   const peer = await BusPeer.connect(bus, "host");
   // The contract initializes an unused server at once, which a host refuses in its quiet time.
   await pause(QUIET_MS + 5);
@@ -33,11 +38,16 @@ async function harness(ttlMs: number): Promise<LeaseHarness> {
   const host = hosts.get(ttlMs) ?? startHost(hostSettings);
   hosts.set(ttlMs, host);
   const { bus } = await host;
-  const proxy = await TcpProxy.start(bus.port);
+  const proxy = await proxyForNodes(bus.port);
   clusters += 1;
   const cluster = `contract-${clusters}`;
   const storeWith = (settings: LeaseSettings): LeaseStore => {
-    const { leases } = withLeases({ ...bus, port: proxy.port }, cluster, new RealClock(), settings);
+    const { leases } = withLeases(
+      embeddedBus({ port: proxy.port, key: BUS_KEY }),
+      cluster,
+      new RealClock(),
+      settings,
+    );
     // Replies are addressed by client name. Nodes have unique ones, but the peers of concurrent tests do not.
     return {
       ...leases,

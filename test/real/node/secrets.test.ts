@@ -155,7 +155,7 @@ const merged = (base: object, create: (options: never) => unknown) => (options: 
 
 test.each<Place>([
   ...optionsOf("natsBus", rollcall.natsBus, `${NATS_OPTIONS} connection authenticator advisories`),
-  ...optionsOf("embeddedBus", rollcall.embeddedBus, "port"),
+  ...optionsOf("embeddedBus", rollcall.embeddedBus, "port key"),
   ...optionsOf("jetstreamLeases", jetstreamLeases, `${NATS_OPTIONS} bucket replicas ttlMs`),
   ...optionsOf("redisLeases", (options) => redisLeases(REDIS, options), "tls namespace ttlMs"),
   ...optionsOf("redisObjects", (options) => redisObjects(REDIS, options), "tls namespace replicas"),

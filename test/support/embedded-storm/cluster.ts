@@ -25,8 +25,6 @@ interface ClusterOptions {
   readonly random: Random;
   /** The URL of the library's entry point. */
   readonly library: string;
-  /** The entry point of another build, for half of the processes. */
-  readonly otherLibrary: string | undefined;
 }
 
 /** An OS process of the storm. */
@@ -180,10 +178,8 @@ export class StormCluster implements AsyncDisposable {
   }
 
   #launch(): void {
-    const { library, otherLibrary, random } = this.#options;
-    const isOther = otherLibrary !== undefined && fraction(random) < 0.5;
-    const name = `${isOther ? "other" : "process"}-${this.#members.length}`;
-    this.#members.push(new Member(name, isOther ? otherLibrary : library, this.history));
+    const name = `process-${this.#members.length}`;
+    this.#members.push(new Member(name, this.#options.library, this.history));
   }
 
   #work(member: Member): void {

@@ -11,6 +11,8 @@ interface Pair {
  * traffic but keeps connections open, like a dead router. `heal` ends both faults.
  */
 export class TcpProxy implements AsyncDisposable {
+  /** Returns a function that changes what a new connection forwards, in both directions. */
+  rewrite: ((near: Socket, far: Socket) => (chunk: Buffer, to: Socket) => Buffer) | undefined;
   readonly #server: Server;
   readonly #target: { host: string; port: number };
   readonly #pairs = new Set<Pair>();
@@ -150,11 +152,12 @@ export class TcpProxy implements AsyncDisposable {
     far.on("error", () => near.destroy());
     near.setNoDelay(true);
     far.setNoDelay(true);
-    near.on("data", (chunk) => {
-      far.write(chunk);
+    const rewrite = this.rewrite?.(near, far);
+    near.on("data", (chunk: Buffer) => {
+      far.write(rewrite?.(chunk, far) ?? chunk);
       this.#forwarded += chunk.length;
     });
-    far.on("data", (chunk) => near.write(chunk));
+    far.on("data", (chunk: Buffer) => near.write(rewrite?.(chunk, near) ?? chunk));
     near.on("close", () => pair.outlivesClient || this.#end(pair));
     far.on("close", () => this.#end(pair));
     if (this.#state === "stalled") {

@@ -7,9 +7,9 @@ import { handlersOf } from "../../../../src/lease/link.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 import { RealClock } from "../../../support/clocks/real-clock.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { BUS_KEY, proxyForNodes } from "../../../support/network/bus-key.ts";
 import { BusPeer } from "../../../support/network/bus-peer.ts";
 import { freePort } from "../../../support/network/free-port.ts";
-import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 
 const STATUS = { kind: "status" } as const;
@@ -18,13 +18,16 @@ let bus: EmbeddedBus;
 let host: BusPeer;
 
 beforeAll(async () => {
-  bus = withLeases(embeddedBus({ port: await freePort() }), "shop", new RealClock()).bus;
+  bus = withLeases(embeddedBus({ port: await freePort(), key: BUS_KEY }), "shop", new RealClock()).bus;
   host = await BusPeer.connect(bus, "host");
 });
 afterAll(() => host.connection.close());
 
 function open(name: string, port = bus.port): LeasePeer {
-  const peer = new LeasePeer(withLeases({ ...bus, port }, "shop", new RealClock()).leases, name);
+  const peer = new LeasePeer(
+    withLeases(embeddedBus({ port, key: BUS_KEY }), "shop", new RealClock()).leases,
+    name,
+  );
   onTestFinished(() => peer.close());
   return peer;
 }
@@ -52,7 +55,7 @@ test("an embedded lease client ignores malformed replies and those of another co
 });
 
 test("an embedded lease client keeps retrying until its unreachable server becomes available", async () => {
-  await using proxy = await TcpProxy.start(bus.port);
+  await using proxy = await proxyForNodes(bus.port);
   proxy.cut();
   const peer = open("patient", proxy.port);
   void peer.ask(0, STATUS);

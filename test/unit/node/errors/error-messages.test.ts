@@ -40,7 +40,7 @@ describe("error messages", () => {
     );
     const port = await refusal(() => embeddedBus(4229 as never));
     expect(port.message).toBe(
-      "The options of embeddedBus() are a number. They must be an object with the options port.",
+      "The options of embeddedBus() are a number. They must be an object with the options port, key.",
     );
   });
 

@@ -8,8 +8,8 @@ import type { NodeOptions } from "../node/options.ts";
 const defaultBuses = new WeakSet<Bus>();
 
 /** Returns the bus for a node that was told none. */
-export function defaultBus(): Bus {
-  const bus = embeddedBus();
+export function defaultBus(key?: string): Bus {
+  const bus = embeddedBus({ key });
   defaultBuses.add(bus);
   return bus;
 }

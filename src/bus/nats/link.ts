@@ -23,6 +23,7 @@ import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { isRecord } from "../../kernel/validation/unknown-fields.ts";
 import { plainView } from "../../kernel/values/msgpack.ts";
 import { WriteBuffer } from "../write-buffer.ts";
+import type { Announcement } from "./server-list.ts";
 
 /**
  * A login in which the server proves itself too. The link sends nothing else until it resolves.
@@ -40,6 +41,8 @@ interface LinkOptions {
   readonly port: number;
   /** The server's certificate must be valid for one of these. */
   readonly certificateNames: readonly [string, ...string[]];
+  /** The one of them that came from an unencrypted greeting. */
+  readonly unverifiedName: string | undefined;
   readonly clientName: string;
   readonly authenticator: Authenticator | undefined;
   readonly mutualLogin?: MutualLogin | undefined;
@@ -48,6 +51,8 @@ interface LinkOptions {
   readonly timeoutMs: number;
   readonly clock: Clock;
   readonly signal: AbortSignal;
+  /** Resolves if the server that has sent its greeting may be used. */
+  admit(serverId: string | undefined): Promise<void>;
   /** Called when the server has sent its greeting. If it throws, the link ends without logging in. */
   onGreeted(serverId: string | undefined): void;
 }
@@ -84,6 +89,7 @@ export class Link implements ServerSink {
   #handlers = NO_HANDLERS;
   #socket: Socket | TLSSocket;
   #info: NatsServerInfo | undefined;
+  #announcement: Announcement = "plain";
   #isSending = false;
   #hasEnded = false;
   #bytesRead = 0;
@@ -123,6 +129,11 @@ export class Link implements ServerSink {
   /** The server's latest INFO. */
   get info(): NatsServerInfo | undefined {
     return this.#info;
+  }
+
+  /** How `info` has arrived. */
+  get announcement(): Announcement {
+    return this.#announcement;
   }
 
   get hasEnded(): boolean {
@@ -194,6 +205,7 @@ export class Link implements ServerSink {
     if (!isServerInfo(info)) throw new Error(NOT_NATS);
     const isFirst = this.#info === undefined;
     this.#info = info;
+    if (this.#announcement === "greeting") this.#announcement = "encrypted";
     if (isFirst) this.#step?.resolve();
     else this.#handlers.onInfo(info);
   }
@@ -239,6 +251,9 @@ export class Link implements ServerSink {
       await this.#encrypt();
     }
     await this.#runStep(silence, () => this.#listen());
+    await this.#runStep(`its address was not confirmed within ${timeoutMs} ms`, (step) => {
+      this.#options.admit(this.#info?.server_id).then(step.resolve, step.reject);
+    });
     this.#options.onGreeted(this.#info?.server_id);
     if (isHandshakeFirst(tls) || !negotiateTls(tls, this.#info)) return;
     await this.#encrypt();
@@ -286,8 +301,8 @@ export class Link implements ServerSink {
   }
 
   async #encrypt(): Promise<void> {
-    const { certificateNames, tls, timeoutMs } = this.#options;
-    const options = await tlsOptionsFor(tls, certificateNames);
+    const { certificateNames, tls, timeoutMs, unverifiedName } = this.#options;
+    const options = await tlsOptionsFor(tls, certificateNames, unverifiedName);
     const plain = this.#socket;
     // The plain socket may still emit an error, which would be thrown without a listener. The TLS socket reports it too.
     plain.removeAllListeners().on("error", () => undefined);
@@ -297,14 +312,7 @@ export class Link implements ServerSink {
       this.#socket = connectTls({ socket: plain, ...options });
       this.#onceOpen("secureConnect");
     });
-    // Bun 1.3 does not check the certificate's names when it connects to an IP address.
-    if (process.versions["bun"] === undefined || options.servername || options.rejectUnauthorized === false)
-      return;
-    const mismatch = options.checkServerIdentity?.(
-      certificateNames[0],
-      (this.#socket as TLSSocket).getPeerCertificate(),
-    );
-    if (mismatch) throw mismatch;
+    this.#announcement = "greeting";
   }
 
   #onceOpen(event: "connect" | "secureConnect"): void {

@@ -216,8 +216,7 @@ async function readInfo(
 
 async function probe(address: ServerAddress, { natsTls }: Environment): Promise<GreetedServer> {
   const resolver = new HostResolver(realClock, REPLY_TIMEOUT_MS);
-  if (isHandshakeFirst(natsTls))
-    return { address, info: undefined, hosts: await resolver.find(address.host) };
+  if (isHandshakeFirst(natsTls)) return { address, info: undefined, host: await resolver.find(address.host) };
   return probeServer(address, resolver, { timeoutMs: REPLY_TIMEOUT_MS, clock: realClock });
 }
 

@@ -1,6 +1,6 @@
 import { createConnection, isIPv6 } from "node:net";
 import { type ConnectionOptions, connect, type NatsConnection } from "nats";
-import type { HostResolver } from "../../clients/host-resolver.ts";
+import type { HostResolver, ResolvedHost } from "../../clients/host-resolver.ts";
 import { certificateNameOf, type ServerAddress } from "../../clients/nats/address.ts";
 import {
   type Attempt,
@@ -22,7 +22,7 @@ export interface GreetedServer {
   /** Undefined with `tls.handshakeFirst`, because such a server sends nothing before the handshake. */
   readonly info: Readonly<Record<string, unknown>> | undefined;
   /** The IP addresses of its host name, starting with the one that answered. */
-  readonly hosts: readonly string[];
+  readonly host: ResolvedHost;
 }
 
 type ClientOptions = Pick<ConnectionOptions, "name" | "pingInterval" | "maxPingOut">;
@@ -35,13 +35,17 @@ export function probeServer(
 ): Promise<GreetedServer & { readonly info: object }> {
   const probe = async (_address: ServerAddress, outer: Attempt) => {
     const { clock, timeoutMs } = options;
-    const hosts = await resolver.find(address.host);
+    const resolved = await resolver.find(address.host);
     const probeHost = async (host: string, { signal }: Attempt) => {
       const greeting = await readGreeting({ host, port: address.port, clock, timeoutMs, signal });
       if (greeting.kind !== "greeted") throw greeting.error;
-      return { address, info: greeting.info, hosts: [...new Set([host, ...hosts])] };
+      const id = greeting.info["server_id"];
+      await resolved.admit(host, typeof id === "string" ? id : undefined);
+      // Package `nats` logs in without showing the greeting, so it gets no remembered address that was not probed.
+      const addresses = resolved.isRemembered ? [host] : [...new Set([host, ...resolved.addresses])];
+      return { address, info: greeting.info, host: { ...resolved, addresses } };
     };
-    return firstSuccessful(hosts, probeHost, () => undefined, { clock, signal: outer.signal });
+    return firstSuccessful(resolved.addresses, probeHost, () => undefined, { clock, signal: outer.signal });
   };
   return firstSuccessful([address], probe, () => undefined, { ...options, repeat: [address] }).catch(
     throwMainCause,
@@ -60,10 +64,18 @@ export function connectTo(
   options: ClientOptions,
   clock: Clock,
 ): Promise<NatsConnection> {
-  const { hosts } = server;
+  const hosts = server.host.addresses;
   return firstSuccessful(
     hosts,
-    (host, attempt) => connectOnce(server, host, settings, options, clock, attempt),
+    async (host, attempt) => {
+      const client = await connectOnce(server, host, settings, options, clock, attempt);
+      // The probe may have reached another server, and with `tls.handshakeFirst` there is none.
+      await server.host.admit(host, client.info?.server_id).catch((error: unknown) => {
+        void client.close();
+        throw error;
+      });
+      return client;
+    },
     (late) => void late.close(),
     { clock, repeat: hosts, timeoutMs: settings.dialTimeoutMs },
   ).catch(throwMainCause);

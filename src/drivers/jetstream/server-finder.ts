@@ -1,4 +1,4 @@
-import { HostResolver } from "../../clients/host-resolver.ts";
+import { HostResolver, MAX_KNOWN_NATS_SERVERS, type ResolvedHost } from "../../clients/host-resolver.ts";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { isHandshakeFirst } from "../../clients/nats/tls.ts";
@@ -22,7 +22,7 @@ export class ServerFinder {
     this.#nats = nats;
     this.#clock = clock;
     this.#random = random;
-    this.#resolver = new HostResolver(clock, nats.dialTimeoutMs);
+    this.#resolver = new HostResolver(clock, nats.dialTimeoutMs, MAX_KNOWN_NATS_SERVERS);
   }
 
   /** @param hadWorked true if the node had read the log on this server, which clears earlier failures */
@@ -46,7 +46,7 @@ export class ServerFinder {
     if (isHandshakeFirst(tls)) {
       this.#resolver.prefetch(servers);
       const address = servers[Math.floor(fraction(this.#random) * servers.length)] ?? only;
-      return { address, info: undefined, hosts: await this.#hostsOf(address.host) };
+      return { address, info: undefined, host: await this.#resolve(address.host) };
     }
     this.#search.abort();
     const search = new AbortController();
@@ -57,7 +57,7 @@ export class ServerFinder {
       let left = servers.length;
       for (const address of servers) {
         const options = { timeoutMs, clock: this.#clock, signal: search.signal, willRetry: !isStart };
-        void probeServer(address, { find: (host) => this.#hostsOf(host) }, options)
+        void probeServer(address, { find: (host) => this.#resolve(host) }, options)
           .then(
             (server) => (this.#failed.has(address) ? fallbacks.set(address, server) : resolve(server)),
             (error: unknown) => failures.push(`${address.label} (${messageOf(error)})`),
@@ -74,9 +74,9 @@ export class ServerFinder {
   }
 
   /** One name may stand for several servers, so each failure puts another of its IP addresses first. */
-  async #hostsOf(name: string): Promise<readonly string[]> {
-    const hosts = await this.#resolver.find(name);
-    const first = this.#failures % hosts.length;
-    return [...hosts.slice(first), ...hosts.slice(0, first)];
+  async #resolve(name: string): Promise<ResolvedHost> {
+    const host = await this.#resolver.find(name);
+    const first = this.#failures % host.addresses.length;
+    return { ...host, addresses: [...host.addresses.slice(first), ...host.addresses.slice(0, first)] };
   }
 }

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { natsBus } from "../../../src/bus/nats.ts";
 import { HostResolver } from "../../../src/clients/host-resolver.ts";
-import { loadCertificates } from "../../../src/clients/nats/certificate-variables.ts";
+import { tlsOptionsFor } from "../../../src/clients/nats/tls.ts";
 import { parseRedisAddress } from "../../../src/drivers/redis/client/address.ts";
 import { OwnConnection } from "../../../src/drivers/redis/objects/access.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
@@ -120,7 +120,7 @@ test("the bus reconnects with TLS files while the thread pool is full", async ()
 test("the files of NATS_CERT and NATS_CA are read while the thread pool is full", async () => {
   const files = makeCertificates(makeFolder());
   fillThreadPool();
-  expect(await loadCertificates(files)).toHaveProperty("secureContext");
+  expect(await tlsOptionsFor({ variables: files }, ["localhost"])).toHaveProperty("secureContext");
 });
 
 test("the bus reaches a server that it has not used yet while lookups hang", async () => {
@@ -191,9 +191,12 @@ test("a slow lookup delays one attempt briefly, and its result serves a later on
   const onMoved = vi.fn();
   const first = resolver.find("localhost", onMoved);
   clock.advanceBy(100);
-  expect([await first, await resolver.find("localhost")]).toEqual([["127.0.0.2"], ["127.0.0.2"]]);
+  expect([await first, await resolver.find("localhost")]).toMatchObject([
+    { addresses: ["127.0.0.2"] },
+    { addresses: ["127.0.0.2"] },
+  ]);
   answer();
   await eventually(() => onMoved.mock.calls.length === 1);
   lookups.moveTo("127.0.0.4")();
-  expect(await resolver.find("localhost")).toEqual(["127.0.0.4"]);
+  expect((await resolver.find("localhost")).addresses).toEqual(["127.0.0.4"]);
 });

@@ -33,6 +33,8 @@ test.each([
     timeoutMs,
     clock,
     signal: new AbortController().signal,
+    unverifiedName: undefined,
+    admit: async () => undefined,
     onGreeted: () => undefined,
   }).catch(() => undefined);
   link?.destroy();

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { createServer } from "node:tls";
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { readEnvironment } from "../../../src/cli/environment.ts";
 import { openLeases } from "../../../src/cli/leases.ts";
 import { busFromEnvironment, optionsFromEnvironment, startNode } from "../../../src/index.ts";
@@ -73,24 +73,29 @@ test("the bus, leases and doctor can start with the TLS handshake", async () => 
   );
 });
 
-test("certificate variables do not require TLS, but tls:// still does", async () => {
-  await using server = await NatsServer.start({ jetstream: true });
-  await expectBusLeasesAndDoctor({ NATS_URL: server.url, ...FILES, NATS_KEY: join(directory, "missing") });
-  await expect(connectBus({ NATS_URL: `tls://127.0.0.1:${server.port}`, ...FILES })).rejects.toThrow(
-    "does not offer TLS",
-  );
+test.each(Object.entries({ NATS_CA: { NATS_CA: ca }, NATS_CERT: { NATS_CERT: cert, NATS_KEY: key } }))(
+  "%s requires TLS",
+  async (_, files) => {
+    await using server = await NatsServer.start();
+    await expect(connectBus({ NATS_URL: server.url, ...files })).rejects.toThrow("does not offer TLS");
+  },
+);
+
+test.each(Object.keys(FILES))("an unusable %s fails the start", (variable) => {
+  for (const path of [join(directory, "missing"), directory, "/dev/null", import.meta.filename]) {
+    const variables = { NATS_URL: offersTls.url, ...FILES, [variable]: path };
+    expect(() => optionsFromEnvironment(variables)).toThrow(`Cannot use ${variable} (`);
+  }
 });
 
 test.each([
-  ["is missing", join(directory, "missing")],
   ["is not set", ""],
   ["belongs to another certificate", other.key],
   ["is given instead of its path", readFileSync(key, "utf8")],
-])("a key that %s only causes a warning", async (_, NATS_KEY) => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
-  onTestFinished(() => warn.mockRestore());
-  await connectBus({ NATS_URL: offersTls.url, ...FILES, NATS_KEY });
-  expect(String(warn.mock.calls)).toMatch(/without NATS_CERT and NATS_KEY \(\w+\)/);
+])("a key that %s fails the start", (_, NATS_KEY) => {
+  expect(() => optionsFromEnvironment({ NATS_URL: offersTls.url, ...FILES, NATS_KEY })).toThrow(
+    /^Cannot use NATS_KEY \(\w+\)\. It must be the path of [\w -]+\.$/,
+  );
 });
 
 test.each([

@@ -174,6 +174,7 @@ test.each<Place>([
   ["startService.host", (host) => parseServiceOptions({ host })],
   ["a token's scope", (scope) => parseServiceOptions({ tokens: [{ scope, token: "read" }] })],
   ["tls.keyFile", (keyFile) => tlsOptionsFor({ keyFile }, ["localhost"])],
+  ["natsBus.tls.keyFile", (keyFile) => rollcall.natsBus({ tls: { keyFile } })],
   ["host.store", (store) => served.node.host(rollcall.defineObject("t", Account.definition), { store })],
   ["the address of a call", (to) => served.node.call(to, 1)],
 ])("the error for an invalid configuration value (%s) does not reveal a secret", (_, use) =>
@@ -181,7 +182,7 @@ test.each<Place>([
 );
 
 test.each([
-  ..."NATS_URL NATS_CREDS NATS_NKEY NATS_PASSWORD REDIS_URLS".split(" "),
+  ..."NATS_URL NATS_CREDS NATS_NKEY NATS_PASSWORD NATS_CA NATS_CERT NATS_KEY REDIS_URLS".split(" "),
   ..."SECRET BUS_PORT NODE PROBE_PORT LEASES LEASE_TTL_MS LEASE_NAMESPACE"
     .split(" ")
     .map((name) => `ROLLCALL_${name}`),

@@ -9,6 +9,7 @@ import { describeWith } from "../../support/optional.ts";
 import { OsProcess } from "../../support/processes/os-process.ts";
 import { makeCertificates } from "../../support/servers/certificates.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
+import { RedisServer } from "../../support/servers/redis-server.ts";
 
 type Command = readonly [string, ...string[]];
 type Simulated = { startMs: number; endMs: number; temporal?: number[]; uuid?: string };
@@ -105,6 +106,23 @@ for (const [runtime, ...flags] of RUNTIMES)
       await using program = start(command, ["tls.mjs"], { NATS_URL: nats.url, NODE_EXTRA_CA_CERTS: ca });
       expect(await program.ended()).toBe(1);
       expect(program.output).toMatch(/certificate/);
+    });
+
+    test.each([
+      ["IP:127.0.0.1", /^connected$/],
+      ["DNS:other.example", /127\.0\.0\.1 is not in the cert's list|not valid for name/],
+    ])("Redis and JetStream check the name in a certificate for %s", async (altNames, expected) => {
+      const { ca, cert, key } = makeCertificates(folder, "stores", altNames);
+      const port = await freePort();
+      await using _redis = await RedisServer.start({
+        config: `tls-port ${port}\ntls-cert-file ${cert}\ntls-key-file ${key}\ntls-auth-clients no`,
+      });
+      const config = `tls { cert_file: "${cert}", key_file: "${key}", timeout: 60 }`;
+      await using nats = await NatsServer.start({ config, jetstream: true });
+      const variables = { REDIS: `rediss://127.0.0.1:${port}`, JETSTREAM: nats.url, NODE_EXTRA_CA_CERTS: ca };
+      expect(await resultOf(command, "tls-stores", variables)).toEqual(
+        Array(2).fill(expect.stringMatching(expected)),
+      );
     });
 
     test("the stack of a failed request names the caller", async () => {

@@ -1,9 +1,15 @@
-import { createConnection, isIP, type LookupFunction } from "node:net";
-import { type ConnectionOptions, connect as connectTls } from "node:tls";
+import { isIP } from "node:net";
+import type { ConnectionOptions } from "node:tls";
 import * as ioredis from "ioredis";
-import { messageWithoutValue, withoutHostName } from "../../../clients/options.ts";
+import { HostResolver, type ResolvedHost } from "../../../clients/host-resolver.ts";
+import { causesOf } from "../../../clients/nats/first-successful.ts";
+import { messageWithoutValue } from "../../../clients/options.ts";
 import { messageOf, NotSupportedError } from "../../../kernel/errors/errors.ts";
+import { afterActiveTime } from "../../../kernel/time/active-time.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
 import type { RedisAddress } from "./address.ts";
+import { parseInfo } from "./info.ts";
+import { type OpenSocket, openSocket } from "./socket.ts";
 
 // ioredis subclasses `String`, which leaves its prototype in V8's dictionary mode: no string method in the process is inlined any
 // more. Enumerating an object that inherits from it makes it fast again.
@@ -15,6 +21,11 @@ export type Argument = string | number | Uint8Array;
 /** How long `close` waits for pending writes and for the server to hang up, so that a hung server cannot block it. */
 const CLOSE_MS = 1_000;
 
+/** The first byte of a TLS alert. A server that expects a handshake sends one, or just hangs up. */
+const TLS_ALERT = 0x15;
+const HUNG_UP = /ECONNRESET|EPIPE|closed the connection/;
+const TRY_TLS = "before its first reply. If the server requires TLS, use rediss:// instead of redis://";
+
 export interface ConnectionSettings {
   readonly address: RedisAddress;
   readonly tls: ConnectionOptions | undefined;
@@ -22,8 +33,8 @@ export interface ConnectionSettings {
   readonly silentMs: number;
   /** If true, the caller detects unresponsive servers itself, and `silentMs` is only the connect timeout. */
   readonly isWatched?: boolean;
-  /** Replaces the lookup of a host name by Node.js, which waits for the thread pool. */
-  readonly find?: (host: string) => Promise<readonly string[]>;
+  /** Looks up the host with a resolver that outlives this connection. */
+  readonly find?: (host: string) => Promise<ResolvedHost>;
 }
 
 /**
@@ -32,21 +43,30 @@ export interface ConnectionSettings {
  */
 export class RedisConnection {
   readonly #client: ioredis.Redis;
+  readonly #settings: ConnectionSettings;
   readonly #ended: Promise<void>;
+  /** Undefined once it has been called. */
+  #onEnd: ((reason: string) => void) | undefined;
   #lastError: string | undefined;
+  /** True from the opening of a connection without TLS until the server's first byte. */
+  #mayNeedTls = false;
   #isBatching = false;
 
-  /** @param onOpen called when the server has accepted the connection, before anything is sent */
+  /** @param onOpen called when the server may be used. It must send the login at once. */
   constructor(settings: ConnectionSettings, onOpen: () => void, onEnd: (reason: string) => void) {
     checkVersion();
-    const { address, find, silentMs, tls } = settings;
-    const serverName = isIP(address.host) === 0 ? { servername: address.host.replace(/\.$/, "") } : {};
+    this.#settings = settings;
+    this.#onEnd = onEnd;
+    const { address, silentMs } = settings;
+    const find = settings.find ?? ((host) => new HostResolver(realClock, silentMs).find(host));
     this.#client = new ioredis.Redis({
       host: address.host,
       port: address.port,
-      family: address.family,
-      ...(address.tls ? { tls: { ...serverName, ...tls } } : {}),
-      ...(find !== undefined && isIP(address.host) === 0 ? { Connector: connectorWith(find) } : {}),
+      Connector: connectorWith(async (signal) => {
+        const opened = await openSocket({ ...settings, find }, signal);
+        this.#client.once("ready", () => this.#onReady(opened, onOpen));
+        return opened;
+      }),
       protocol: 2,
       // Rollcall does the handshake and login itself, because `ioredis` would print its warnings to the console.
       disableClientInfo: true,
@@ -57,19 +77,17 @@ export class RedisConnection {
       maxRetriesPerRequest: 0,
       retryStrategy: () => null,
       reconnectOnError: null,
-      connectTimeout: silentMs,
       ...(settings.isWatched === true ? {} : { socketTimeout: silentMs }),
-      disconnectTimeout: CLOSE_MS,
       lazyConnect: true,
     });
     this.#client.on("error", (error: unknown) => {
-      this.#lastError ??= messageWithoutValue(withoutHostName(error));
+      this.#lastError ??= [...new Set(causesOf(error).map(messageWithoutValue))].join(", ");
     });
-    this.#client.once("ready", onOpen);
     this.#ended = new Promise((resolve) => {
       this.#client.once("end", () => {
         resolve();
-        onEnd(this.#lastError ?? "the server closed the connection");
+        const reason = this.#lastError ?? "the server closed the connection";
+        this.#end(this.#mayNeedTls && HUNG_UP.test(reason) ? `${reason} ${TRY_TLS}` : reason);
       });
     });
     // The promise rejects when the connection ends, which the `end` event reports too.
@@ -112,32 +130,84 @@ export class RedisConnection {
 
   /** Sends what is pending, then hangs up. Resolves when the socket is gone. Idempotent. */
   close(): Promise<void> {
+    this.#mayNeedTls = false;
     this.#client.disconnect();
     return this.#ended;
   }
+
+  #onReady(opened: OpenSocket, onOpen: () => void): void {
+    const { address } = this.#settings;
+    const { host, ip, socket } = opened;
+    this.#mayNeedTls = !address.tls;
+    socket.prependOnceListener("data", (chunk: Buffer) => {
+      if (this.#mayNeedTls && chunk[0] === TLS_ALERT) this.#fail(`the server sent a TLS alert ${TRY_TLS}`);
+      this.#mayNeedTls = false;
+    });
+    if (host.isRemembered) {
+      this.#identify()
+        .then((runId) => host.admit(ip, runId))
+        .then(
+          () => socket.writable && onOpen(),
+          (error: unknown) => this.#fail(messageOf(error)),
+        );
+      return;
+    }
+    onOpen();
+    if (isIP(address.host) === 0) void this.#askInfo().then((info) => host.admit(ip, runIdOf(info)));
+  }
+
+  /** Returns the id of the server's process. Sends the password only if the server does not tell without it. */
+  async #identify(): Promise<string | undefined> {
+    const { address, silentMs } = this.#settings;
+    const { password, user } = address;
+    const cancel = afterActiveTime(realClock, silentMs, () => this.#fail(`no answer within ${silentMs} ms`));
+    let info = await this.#askInfo();
+    if (password !== undefined && /^NO(?:AUTH|PERM)/.test(info.error ?? "")) {
+      void toResult(this.command("AUTH", ...(user === undefined ? [] : [user]), password));
+      info = await this.#askInfo();
+    }
+    cancel();
+    return runIdOf(info);
+  }
+
+  #askInfo(): Promise<CommandResult> {
+    return toResult(this.command("INFO", "server"));
+  }
+
+  #fail(reason: string): void {
+    this.#client.stream.destroy();
+    this.#end(reason);
+  }
+
+  #end(reason: string): void {
+    const onEnd = this.#onEnd;
+    this.#onEnd = undefined;
+    onEnd?.(reason);
+  }
 }
 
-/** Connects as `ioredis` does, which has no option for the lookup. Node.js still tries each address, and checks the name for TLS. */
-function connectorWith(find: NonNullable<ConnectionSettings["find"]>) {
-  const lookup: LookupFunction = (host, { all, family }, done) => {
-    const answer = (addresses: readonly string[]): void => {
-      const found = addresses.map((address) => ({ address, family: isIP(address) }));
-      const wanted = found.filter((each) => !family || each.family === family);
-      if (wanted[0] === undefined) done(new Error(`it has no IPv${family} address`), []);
-      else done(null, all ? wanted : wanted[0].address, wanted[0].family);
-    };
-    find(host).then(answer, (error: Error) => done(error, []));
-  };
+function runIdOf({ answer }: CommandResult): string | undefined {
+  return parseInfo(String(answer)).get("run_id");
+}
+
+/** Gives `ioredis` a socket that is already connected. */
+function connectorWith(open: (signal: AbortSignal) => Promise<OpenSocket>) {
   return class extends ioredis.AbstractConnector {
-    constructor(readonly options: unknown) {
+    readonly #closing = new AbortController();
+
+    constructor() {
       super(CLOSE_MS);
     }
 
     async connect() {
-      const { family, host, port = 0, tls } = this.options as ioredis.RedisOptions;
-      const target = { family, host, port, lookup };
-      this.stream = tls ? connectTls({ ...target, ...tls }) : createConnection(target);
-      return this.stream.once("error", (error) => (this.firstError = error));
+      this.stream = (await open(this.#closing.signal)).socket;
+      if (this.#closing.signal.aborted) this.stream.destroy();
+      return this.stream;
+    }
+
+    override disconnect(): void {
+      this.#closing.abort();
+      super.disconnect();
     }
   };
 }

@@ -62,10 +62,14 @@ test("the list of failed NATS servers is cleared after a successful login or whe
 
 test("after a failure, another IP address of the same host name is tried first", async () => {
   using find = vi.spyOn(HostResolver.prototype, "find");
-  find.mockResolvedValue(["127.0.0.1", "127.0.0.2"]);
+  find.mockResolvedValue({
+    addresses: ["127.0.0.1", "127.0.0.2"],
+    isRemembered: false,
+    admit: async () => undefined,
+  });
   const { finder } = await setUp({ tls: { handshakeFirst: true } });
   finder.failed((await finder.find()).address, true);
-  expect((await finder.find()).hosts).toEqual(["127.0.0.2", "127.0.0.1"]);
+  expect((await finder.find()).host.addresses).toEqual(["127.0.0.2", "127.0.0.1"]);
 });
 
 test("if no NATS server sends a greeting, the error names every server", async () => {

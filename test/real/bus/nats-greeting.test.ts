@@ -20,7 +20,7 @@ writeFileSync(NODE_EXTRA_CA_CERTS, `${readFileSync(configured.ca)}${readFileSync
 const PROGRAM = `
 const { busFromEnvironment, startNode } = await import("rollcall");
 const node = await startNode({ cluster: "greeting", bus: busFromEnvironment() });
-setInterval(() => console.log("reconnects", node.stats().bus.reconnects), 50);
+setInterval(() => console.log("reconnects", node.stats().reconnects), 50);
 console.log("started");`;
 
 function startNats(files: typeof configured | undefined): Promise<NatsServer> {

@@ -59,12 +59,12 @@ export class RedisConnection {
     this.#onEnd = onEnd;
     const { address, silentMs } = settings;
     const find = settings.find ?? ((host) => new HostResolver(realClock, silentMs).find(host));
+    let opened: OpenSocket | undefined;
     this.#client = new ioredis.Redis({
       host: address.host,
       port: address.port,
       Connector: connectorWith(async (signal) => {
-        const opened = await openSocket({ ...settings, find }, signal);
-        this.#client.once("ready", () => this.#onReady(opened, onOpen));
+        opened = await openSocket({ ...settings, find }, signal);
         return opened;
       }),
       protocol: 2,
@@ -83,6 +83,7 @@ export class RedisConnection {
     this.#client.on("error", (error: unknown) => {
       this.#lastError ??= [...new Set(causesOf(error).map(messageWithoutValue))].join(", ");
     });
+    this.#client.once("ready", () => (opened === undefined ? onOpen() : this.#onReady(opened, onOpen)));
     this.#ended = new Promise((resolve) => {
       this.#client.once("end", () => {
         resolve();

@@ -7,6 +7,7 @@ const values: Record<string, string> = {
   ROLLCALL_LEASE_NAMESPACE: "shop",
   ROLLCALL_LEASE_REPLICAS: "5",
   ROLLCALL_LEASE_MAX_BYTES: "2000000000",
+  ROLLCALL_LEASE_ACCEPT_REPLICAS: "true",
 } satisfies Record<Exclude<keyof typeof LEASE_VARIABLES, "ROLLCALL_LEASES">, string>;
 
 const read = () =>
@@ -22,6 +23,7 @@ test("the Redis driver gets all its variables", () => {
   expect(redisLeases).toHaveBeenCalledWith(["redis://a", "redis://b", "redis://c"], {
     ttlMs: 7_000,
     namespace: "shop",
+    acceptReplicas: true,
   });
 });
 

@@ -46,11 +46,6 @@ describe("the doctor command", () => {
       /^fail: Redis c is the same server as a/,
     ],
     [
-      "a Redis server with replicas",
-      [well("a"), well("b"), well("c", { info: "run_id:c\r\nconnected_slaves:2\r\n" })],
-      /^warn: Redis c has replicas \(2\)/,
-    ],
-    [
       "a server that cannot write to its disk",
       [well("a"), well("b"), well("c", { info: "run_id:c\r\nrdb_last_bgsave_status:err\r\n" })],
       /^warn: Redis c cannot save/,

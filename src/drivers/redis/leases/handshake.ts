@@ -20,6 +20,11 @@ const LOADING: Refused = {
   message: "The server is still loading its data. The node tries again until it is ready.",
 };
 
+const HAS_REPLICAS = refused(
+  "The server has replicas, so a failover could give a strict name two holders",
+  "Use servers without replicas or failover, or use JetStream. To accept the risk, set acceptReplicas: true in redisLeases(), or ROLLCALL_LEASE_ACCEPT_REPLICAS=true",
+);
+
 /** A warning is logged when a server uses more than this fraction of its `maxmemory`. */
 const MEMORY_WARNING_RATIO = 0.8;
 
@@ -41,7 +46,7 @@ const OLDEST_VERSION = [6, 0] as const;
  */
 export async function handshake(
   connection: RedisConnection,
-  address: RedisAddress,
+  { acceptReplicas, address }: { readonly address: RedisAddress; readonly acceptReplicas: boolean },
   clientName: string,
   onChecked: () => void,
 ): Promise<ServerCheck> {
@@ -49,7 +54,7 @@ export async function handshake(
   const loggingIn = logIn(connection, address);
   // The client name is only for operators. Managed servers may forbid this command.
   const named = toResult(connection.command("CLIENT", "SETNAME", clientName));
-  const checking = look(connection, true);
+  const checking = look(connection, acceptReplicas);
   const pending = toResult(connection.command("EVAL", INFO_PROBE_SCRIPT, 0));
   const [login, checked, infoProbe] = [await loggingIn, await checking, await pending];
   await named;
@@ -72,8 +77,8 @@ export async function handshake(
     : { ...checked, warnings: [login.warning, ...checked.warnings] };
 }
 
-/** Checks that the server is suitable. Nodes repeat it, as settings change and memory fills up. `doctor` finds replicas itself. */
-export async function look(connection: RedisConnection, warnsOfReplicas = false): Promise<ServerCheck> {
+/** Checks that the server is suitable. Nodes repeat it, as settings change and memory fills up. */
+export async function look(connection: RedisConnection, acceptReplicas: boolean): Promise<ServerCheck> {
   const pending = ["save", "stop-writes-on-bgsave-error"].map((setting) =>
     toResult(connection.command("CONFIG", "GET", setting)),
   );
@@ -82,14 +87,14 @@ export async function look(connection: RedisConnection, warnsOfReplicas = false)
     Array.isArray(config.answer) ? String(config.answer[1] ?? "") : "",
   );
   if (error !== undefined) return refusedFor(error);
-  return checkInfo(String(answer), save !== "" && stopsWrites === "yes", warnsOfReplicas);
+  return checkInfo(String(answer), save !== "" && stopsWrites === "yes", acceptReplicas);
 }
 
 /**
  * Decides from the output of `INFO` whether the server is suitable.
  * @param dependsOnDisk true if the server saves to disk and refuses writes when saving fails. From `CONFIG GET`, if allowed.
  */
-export function checkInfo(info: string, dependsOnDisk = false, warnsOfReplicas = false): ServerCheck {
+export function checkInfo(info: string, dependsOnDisk = false, acceptReplicas = false): ServerCheck {
   const fields = parseInfo(info);
   const version = fields.get("redis_version") ?? "";
   const [major = 0, minor = 0] = version.split(".").map(Number);
@@ -115,6 +120,9 @@ export function checkInfo(info: string, dependsOnDisk = false, warnsOfReplicas =
       "Use its primary, or make it a primary with `REPLICAOF NO ONE` and delete the lease keys that it has copied",
     );
   }
+  // A backup with `redis-cli --rdb` is listed as a replica too, but has no port. The lease script counts in the same way.
+  const backups = info.match(/^slave\d+:.*,port=0,/gm)?.length ?? 0;
+  if (!acceptReplicas && Number(fields.get("connected_slaves")) > backups) return HAS_REPLICAS;
   const policy = fields.get("maxmemory_policy");
   if (policy !== undefined && policy !== "noeviction") {
     return refused(
@@ -134,9 +142,6 @@ export function checkInfo(info: string, dependsOnDisk = false, warnsOfReplicas =
       `The server uses more than ${100 * MEMORY_WARNING_RATIO} % of its maxmemory (${maxMemory} bytes). When it is full, it accepts no new strict names. Raise maxmemory.`,
     );
   }
-  const replicas = Number(fields.get("connected_slaves"));
-  const replicaWarning = `The server has replicas (${replicas}). After a failover, a replica may lack the latest leases. Use servers without replicas and without automatic failover.`;
-  if (warnsOfReplicas && replicas > 0) warnings.push(replicaWarning);
   if (dependsOnDisk) {
     warnings.push(
       'The server saves its data to disk. If that fails, it refuses all writes, and all strict names are lost. Leases need no disk: set `save ""`, or `stop-writes-on-bgsave-error no`.',

@@ -24,6 +24,7 @@ interface LinkSettings extends ConnectionSettings {
   /** The Redis key of this store's state. */
   readonly stateKey: string;
   readonly ttlMs: number;
+  readonly acceptReplicas: boolean;
   /** Rounded up. */
   readonly guardMs: number;
   /** The server list, the settings and this server's index. Each request carries only the `digest` of this string. */
@@ -92,9 +93,9 @@ export class RedisLink {
   send(id: number, request: LeaseRequest): void {
     const open = this.#open;
     if (open === undefined) return;
-    const { configuration, digest, guardMs, nonce, stateKey, ttlMs } = this.#settings;
+    const { acceptReplicas, configuration, digest, guardMs, nonce, stateKey, ttlMs } = this.#settings;
     this.#requestCount += 1;
-    const link = `${digest}\0${ttlMs}\0${guardMs}\0${nonce}.${this.#requestCount}`;
+    const link = `${digest}\0${ttlMs}\0${guardMs}\0${acceptReplicas}\0${nonce}.${this.#requestCount}`;
     const args = [1, stateKey, ...argumentsOf(request, link, configuration)];
     this.#execute(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }
@@ -149,14 +150,9 @@ export class RedisLink {
   }
 
   async #handshake(connection: RedisConnection): Promise<void> {
-    const greeting = await handshake(
-      connection,
-      this.#settings.address,
-      this.#dependencies.clientName,
-      () => {
-        if (this.#open === undefined && this.#candidates.has(connection)) this.#handlers.onConnecting();
-      },
-    );
+    const greeting = await handshake(connection, this.#settings, this.#dependencies.clientName, () => {
+      if (this.#open === undefined && this.#candidates.has(connection)) this.#handlers.onConnecting();
+    });
     if (!this.#candidates.has(connection)) return;
     if (greeting.kind === "ready") {
       const same = this.#handlers.sameAs(greeting.process);
@@ -191,7 +187,7 @@ export class RedisLink {
   }
 
   async #recheck(connection: RedisConnection): Promise<void> {
-    const seen = await look(connection, true);
+    const seen = await look(connection, this.#settings.acceptReplicas);
     if (this.#open?.connection !== connection) return;
     if (seen.kind === "ready") {
       // Allow a request error to be reported again if it persists.
@@ -282,8 +278,8 @@ export class RedisLink {
         : `The server answered with an error: ${message}`,
     );
     this.#handlers.onReply(id, { kind: "failed", message });
-    // The server has become a replica. Reconnect, so that the connection check reports it.
-    if (error.includes("READONLY")) void open.connection.close();
+    // The server has become a replica, or has got one. Reconnect, so that the connection check reports it.
+    if (/READONLY|HASREPLICAS/.test(error)) void open.connection.close();
   }
 
   #warnOfChanges(warnings: readonly string[]): void {

@@ -9,8 +9,8 @@ import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../..
 import { type RedisAddress, readRedisAddress } from "../client/address.ts";
 
 /**
- * Options of `redisLeases`. All nodes that share the servers must use the same values, except for `tls`. A node that differs is
- * refused.
+ * Options of `redisLeases`. All nodes that share the servers must use the same values, except for `tls` and
+ * `acceptReplicas`. A node that differs is refused.
  */
 export interface RedisLeasesOptions {
   /** How long a server keeps a session that is not renewed: a whole number of milliseconds, 50 to 600,000. Default 10,000. */
@@ -27,6 +27,11 @@ export interface RedisLeasesOptions {
    * digits, dots, dashes and underscores. Default: `ROLLCALL_LEASE_NAMESPACE`, or else the cluster's name.
    */
   readonly namespace?: string | undefined;
+  /**
+   * Uses servers that have replicas, as most hosted ones do. A failover, even a planned one, can then give a strict name two
+   * holders. Default false: such a server is refused.
+   */
+  readonly acceptReplicas?: boolean | undefined;
   /** Passed to `tls.connect` for `rediss://` servers. Use it for a private certificate authority or a client certificate. */
   readonly tls?: ConnectionOptions | undefined;
 }
@@ -35,6 +40,7 @@ export interface RedisLeasesSettings {
   readonly addresses: readonly RedisAddress[];
   readonly lease: LeaseSettings;
   readonly namespace: string;
+  readonly acceptReplicas: boolean;
   readonly tls: ConnectionOptions | undefined;
 }
 
@@ -48,6 +54,7 @@ const EXPECTED = {
   clockRateBound: "a number from 0 to 0.2",
   serverStepMs: "a whole number of milliseconds from 0",
   namespace: "1 to 64 letters, digits, dots, dashes and underscores",
+  acceptReplicas: "true or false",
   tls: "an object with options of node:tls",
 };
 
@@ -56,6 +63,7 @@ const schema: z.ZodType<RedisLeasesOptions> = z.strictObject({
   clockRateBound: z.number().optional(),
   serverStepMs: z.int().optional(),
   namespace: z.string().regex(NAMESPACE).optional(),
+  acceptReplicas: z.boolean().optional(),
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
 
@@ -77,7 +85,7 @@ export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesS
     const message = `${FUNCTION_NAME}.tls has no effect, because no server starts with rediss://.`;
     throw new InvalidArgumentError(`${FUNCTION_NAME}.tls`, "(hidden)", "left out", message);
   }
-  return { addresses, lease, namespace, tls };
+  return { addresses, lease, namespace, tls, acceptReplicas: given.acceptReplicas ?? false };
 }
 
 function checkServers(input: unknown): readonly RedisAddress[] {

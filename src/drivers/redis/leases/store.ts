@@ -58,6 +58,7 @@ class RedisLinks implements LeaseLinks {
           ...{ address, tls, silentMs, guardMs, configuration, nonce },
           stateKey: `rollcall:{${namespace}}:state`,
           ttlMs: lease.ttlMs,
+          acceptReplicas: settings.acceptReplicas,
           digest: createHash("sha256").update(configuration).digest("hex").slice(0, 16),
         },
         options,

@@ -18,7 +18,7 @@ import type { Argument } from "../client/connection.ts";
 /**
  * Returns the script's `ARGV`. Each argument costs client and server time, so the first has all fields that requests share.
  *
- * @param link the digest, `ttlMs`, `guardMs` and a nonce, separated by zero bytes
+ * @param link the digest, `ttlMs`, `guardMs`, `acceptReplicas` and a nonce, separated by zero bytes
  * @param configuration the full configuration, which the first `recover` stores
  */
 export function argumentsOf(request: LeaseRequest, link: string, configuration: string): readonly Argument[] {

@@ -75,7 +75,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
   test("a Redis primary suspends lease grants after briefly being a replica", async () => {
     const config = "repl-diskless-sync-delay 0";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
-    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS, acceptReplicas: true }));
     await other.ask("REPLICAOF", "127.0.0.1", `${server.port}`);
     await eventually(async () =>
       /master_link_status:up/.test(String(await other.ask("INFO", "replication"))),
@@ -101,7 +101,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
     await eventually(isLinked);
     await server.ask("REPLICAOF", "NO", "ONE");
-    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS, acceptReplicas: true }));
     expect(await replicationOf(server)).not.toMatch(/master_replid2:0+\r/);
     await eventually(async () => /master_replid2:0+\r/.test(await replicationOf(server)));
     expect(await member.take("x")).toBe(101);
@@ -121,7 +121,7 @@ describe("a Redis server that may have lost leases temporarily stops granting th
   test("a former Redis replica suspends lease grants even after its replication backlog has expired", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
-    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS, acceptReplicas: true }));
     const follow = async (from: RedisServer, to: RedisServer): Promise<void> => {
       await from.ask("REPLICAOF", "127.0.0.1", `${to.port}`);
       await eventually(async () =>

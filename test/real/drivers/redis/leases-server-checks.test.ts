@@ -1,6 +1,8 @@
 import { readFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
+import { doctor } from "../../../support/doctor.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { makeCertificates } from "../../../support/servers/certificates.ts";
@@ -46,17 +48,42 @@ describe("Redis servers that are unsuitable for leases", () => {
     expect(await fixture.warningOf(replica.url)).toContain("The server is a replica. Use its primary");
   });
 
-  test("Redis leases use a server that has a replica, and warn once", async () => {
+  test("Redis leases refuse a server with a replica, unless the risk is accepted", async () => {
     const primary = await fixture.server();
     await fixture.server({ config: `replicaof 127.0.0.1 ${primary.port}` });
     await eventually(async () => /connected_slaves:1/.test(String(await primary.ask("INFO", "replication"))));
-    const peer = fixture.peer(redisLeases(primary.url));
-    await peer.connected(0);
-    await primary.ask("CLIENT", "KILL", "TYPE", "normal");
-    await eventually(() => peer.calls.filter((call) => call === "connected 0").length === 2);
-    expect(peer.warnings.filter((warning) => warning.includes("replica"))).toEqual([
-      expect.stringContaining("The server has replicas (1). After a failover"),
-    ]);
+    expect(await fixture.warningOf(primary.url)).toMatch(
+      /has replicas.*acceptReplicas: true.*ROLLCALL_LEASE_ACCEPT_REPLICAS/,
+    );
+    const member = await fixture.member(redisLeases(primary.url, { acceptReplicas: true }));
+    expect(await member.take("x")).toBeGreaterThan(0);
+    expect(member.peer.warnings.join()).not.toContain("replica");
+    const leases = async (variables: object) =>
+      (await doctor({ REDIS_URLS: primary.url, ...variables })).filter(({ level }) => level === "fail");
+    expect(await leases({})).toMatchObject([{ what: expect.stringContaining("has replicas") }]);
+    expect(await leases({ ROLLCALL_LEASE_ACCEPT_REPLICAS: "true" })).toEqual([]);
+  });
+
+  test("Redis leases stop using a server as soon as it gets a replica", async () => {
+    const [server, other] = [await fixture.server(), await fixture.server()];
+    const member = await fixture.member(redisLeases(server.url));
+    await other.ask("REPLICAOF", "127.0.0.1", `${server.port}`);
+    await eventually(async () => /connected_slaves:1/.test(String(await server.ask("INFO", "replication"))));
+    expect(await member.renew()).toMatchObject({ kind: "failed" });
+    await eventually(() => member.peer.warnings.some((warning) => warning.includes("acceptReplicas")));
+    expect(member.peer.isConnected(0)).toBe(false);
+    await other.ask("REPLICAOF", "NO", "ONE");
+    await member.peer.connected(0);
+  });
+
+  test("a backup of a Redis server does not count as a replica", async () => {
+    const server = await fixture.server();
+    // This is how `redis-cli --rdb` asks for the data.
+    const backup = createConnection(server.port, "127.0.0.1").on("error", () => undefined);
+    backup.write("SYNC\r\n");
+    await eventually(async () => /connected_slaves:1/.test(String(await server.ask("INFO", "replication"))));
+    expect(await (await fixture.member(redisLeases(server.url))).take("x")).toBeGreaterThan(0);
+    backup.destroy();
   });
 
   test("Redis leases stop using a server that becomes a replica", async () => {

@@ -55,8 +55,9 @@ test("lease requests are not sent to Redis until the connection handshake has fi
   send(3);
   const [first, second] = client().requests.map(({ args }) => args.join("\0").split("\0"));
   const key = expect.stringMatching(/^rollcall:\{.+\}:state$/);
-  expect(first?.slice(0, 6)).toEqual([key, second?.[1], "10000", "10350", expect.any(String), "status"]);
-  expect(first?.[4]).not.toBe(second?.[4]);
+  const settings = [second?.[1], "10000", "10350", "false"];
+  expect(first?.slice(0, 7)).toEqual([key, ...settings, expect.any(String), "status"]);
+  expect(first?.[5]).not.toBe(second?.[5]);
   await reply(0, ["ready", 0]);
   await reply(1, ["nonsense"]);
   expect(events).toEqual(["up 0", "2 ready", expect.stringMatching(/^3 .*nonsense/)]);

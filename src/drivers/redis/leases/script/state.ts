@@ -7,7 +7,7 @@
 export const STATE = String.raw`
 local call, stateKey = redis.call, KEYS[1]
 local prefix = string.sub(stateKey, 1, -6) -- without "state"
-local digest, ttlText, guardMs, nonce, kind, session, connection = struct.unpack('sssssss', ARGV[1])
+local digest, ttlText, guardMs, acceptReplicas, nonce, kind, session, connection = struct.unpack('ssssssss', ARGV[1])
 local ttl = ttlText + 0
 
 -- As integers where these have 64 bits: that spares the formatting of floats.
@@ -31,6 +31,11 @@ end
 
 local replication = call('INFO', 'replication')
 if string.find(replication, 'role:slave', 1, true) then return redis.error_reply('READONLY it is a replica') end
+if acceptReplicas ~= 'true' and not string.find(replication, 'connected_slaves:0', 1, true) then
+  local _, backups = string.gsub(replication, ',port=0,', '')
+  local listed = (string.match(replication, 'connected_slaves:(%d+)') or 0) + 0
+  if listed > backups then return redis.error_reply('HASREPLICAS it has replicas') end
+end
 
 local nowText = whole(now)
 local update = { 'seen', nowText }

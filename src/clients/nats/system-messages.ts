@@ -32,7 +32,7 @@ export function readClientName(advisory: Uint8Array): string | undefined {
   return typeof name === "string" && name !== "" ? name : undefined;
 }
 
-function parseJson(data: Uint8Array): unknown {
+export function parseJson(data: Uint8Array): unknown {
   try {
     return JSON.parse(new TextDecoder().decode(data));
   } catch {

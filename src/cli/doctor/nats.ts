@@ -7,6 +7,8 @@ import { checkNatsOptions, type NatsSettings } from "../../clients/nats/options.
 import { isHandshakeFirst, negotiateTls, TlsError } from "../../clients/nats/tls.ts";
 import { connectTo, type GreetedServer, probeServer } from "../../drivers/jetstream/connect.ts";
 import { ONE_SITE_ADVICE } from "../../drivers/jetstream/errors.ts";
+import { ServerFinder } from "../../drivers/jetstream/server-finder.ts";
+import { checkServerList, type ServerList } from "../../drivers/jetstream/server-list.ts";
 import {
   checkVersion,
   locateStream,
@@ -17,6 +19,7 @@ import {
 } from "../../drivers/jetstream/stream.ts";
 import { countStreams } from "../../drivers/jetstream/stream-probe.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
+import { SeededRandom } from "../../kernel/random.ts";
 import { waitAtMost } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import type { Environment } from "../environment.ts";
@@ -102,8 +105,9 @@ export async function checkJetstream(
   if (environment.nats === undefined || leaseKindOf(environment) !== "jetstream")
     return { findings: [], isUsed: false };
   let connection: NatsConnection;
+  let servers: ServerList;
   try {
-    connection = await dial(environment);
+    ({ connection, servers } = await dial(environment));
   } catch (error) {
     return {
       findings: [skipped("leases", `JetStream was not checked: ${messageOf(error)}`)],
@@ -116,21 +120,24 @@ export async function checkJetstream(
       environment.leaseNamespace ?? namespaceOf(environment.cluster),
       environment.leaseReplicas,
     );
-    const { replicas, stream } = planFor(plan, connection.info?.cluster);
+    const serverPlan = planFor(plan, connection.info);
+    const { stream } = plan;
     const probeStream = async () => (await countStreams(connection, plan, 1)) > 0;
     const found = await locateStream(manager, plan, probeStream).catch(async () => {
       // JetStream may be enabled although this user cannot look up the stream.
       await manager.getAccountInfo();
       return "missing" as const;
     });
-    if (found === "elsewhere") {
+    const existing = typeof found === "string" ? undefined : found;
+    const fault =
+      found === "elsewhere"
+        ? streamElsewhereWarning(plan)
+        : await checkServerList(connection, servers, serverPlan, existing);
+    if (fault !== undefined) {
       const level = environment.leases === undefined ? "warn" : "fail";
-      return {
-        findings: [leaseFinding(level, streamElsewhereWarning(plan), "See docs/jetstream.md.")],
-        isUsed: false,
-      };
+      return { findings: [leaseFinding(level, fault, "See docs/jetstream.md.")], isUsed: false };
     }
-    const isUsed = found !== "missing";
+    const isUsed = existing !== undefined;
     if (isUsed && (await countStreams(connection, plan, 2)) > 1) {
       const what = `A second stream ${stream} exists beyond a leaf connection. If nodes use both, a name can have two holders.`;
       const remedy =
@@ -138,6 +145,7 @@ export async function checkJetstream(
       // A node that joined the unused stream would end the leases of the other.
       return { findings: [warn("leases", what, remedy)], isUsed: false };
     }
+    const replicas = existing?.config.num_replicas ?? serverPlan.replicas;
     const versionWarning = warnOfVersion(connection.info?.version ?? "", replicas);
     const findings = [
       ok(
@@ -174,18 +182,24 @@ export async function checkJetstream(
 }
 
 /** Connects to the first server that accepts its login. */
-async function dial(environment: Environment): Promise<NatsConnection> {
+async function dial(
+  environment: Environment,
+): Promise<{ readonly connection: NatsConnection; readonly servers: ServerList }> {
   const settings = settingsOf(environment);
   const greetings = settings.servers.map((address) => ({
     address,
     greeting: probe(address, environment).catch(messageOf),
   }));
+  const finder = new ServerFinder(settings, realClock, new SeededRandom("doctor"));
   const failures: string[] = [];
   for (const { address, greeting } of greetings) {
     const server = await greeting;
     try {
       if (typeof server !== "string")
-        return await connectTo(server, settings, { name: "rollcall doctor" }, realClock);
+        return {
+          servers: finder.listBeside(address, "rollcall doctor"),
+          connection: await connectTo(server, settings, { name: "rollcall doctor" }, realClock),
+        };
       failures.push(`${address.label} (${server})`);
     } catch (error) {
       failures.push(`${address.label} (${messageOf(error)})`);

@@ -10,6 +10,7 @@ import {
 } from "nats";
 import { followStatuses, readPermission } from "../../clients/nats/client.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
+import { CONNECTIONS_SUBJECT } from "../../clients/nats/system-messages.ts";
 import { type Cancel, type Clock, monotonicNow, waitAtMost } from "../../kernel/time/clock.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
 import {
@@ -24,6 +25,7 @@ import {
 import { GapHandler, type GapResult } from "./gap-handler.ts";
 import { CLOSE_TIMEOUT_MS, HEARTBEAT_MS, MAX_BUFFERED } from "./limits.ts";
 import type { LogMessage } from "./log-reader.ts";
+import { checkServerList, type ServerList } from "./server-list.ts";
 import { SocketSweeper } from "./sockets.ts";
 import {
   checkVersion,
@@ -34,6 +36,7 @@ import {
   type StreamSpec,
   warnOfVersion,
 } from "./stream.ts";
+import { describeHost, type StreamHost } from "./stream-host.ts";
 import { countStreams } from "./stream-probe.ts";
 import { listenedNow, withRepeats, withTimeout } from "./timeouts.ts";
 
@@ -101,7 +104,8 @@ export class JetstreamConnection {
     this.#lastMessageMs = listenedNow(settings.clock);
     this.#stopFollowing = followStatuses(client, (event) => {
       const forbidden = event.kind === "refused" ? readPermission(event.words) : undefined;
-      if (forbidden !== undefined && !this.#hasEnded)
+      // That subject is optional.
+      if (forbidden !== undefined && forbidden.subject !== CONNECTIONS_SUBJECT && !this.#hasEnded)
         handlers.onForbidden(forbidden.operation, forbidden.subject);
     });
     this.#ended = client.closed().then((error) => {
@@ -152,22 +156,32 @@ export class JetstreamConnection {
     return Math.min(this.#client.info?.max_payload ?? Number.POSITIVE_INFINITY, this.#maxStoredBytes);
   }
 
-  /** @param wasElsewhere true if the stream is known to be at another site, which may be down now */
-  async checkStream(wasElsewhere = false): Promise<StreamCheck> {
-    const { clock } = this.#settings;
-    const plan = planFor(this.#settings.plan, this.#client.info?.cluster);
-    const fault = checkVersion(this.#client.info?.version ?? "");
+  /**
+   * @param wasElsewhere true if the stream is known to be at another site, which may be down now
+   * @param hasUsedLog true if this node has passed the check before. It then asks the other servers only before it creates a stream.
+   */
+  async checkStream(servers: ServerList, wasElsewhere: boolean, hasUsedLog: boolean): Promise<StreamCheck> {
+    const client = this.#client;
+    const plan = planFor(this.#settings.plan, client.info);
+    const fault = checkVersion(client.info?.version ?? "");
     if (fault !== undefined) return { kind: "refused", message: fault };
-    const manager = await this.#client.jetstreamManager({ checkAPI: false });
+    const manager = await client.jetstreamManager({ checkAPI: false });
     this.#manager = manager;
-    const greeting = await findStream(
-      manager,
-      plan,
-      async () => wasElsewhere || (await countStreams(this.#client, plan, 1, clock)) > 0,
-    );
-    const warning = warnOfVersion(this.#client.info?.version ?? "", plan.replicas);
-    if (greeting.kind === "refused" || warning === undefined) return greeting;
-    return { ...greeting, warnings: [...greeting.warnings, warning] };
+    const greeting = await findStream(manager, plan, {
+      serverId: client.info?.server_id,
+      probe: async () => wasElsewhere || (await countStreams(client, plan, 1, this.#settings.clock)) > 0,
+      checkServers: async (spec, stream) =>
+        hasUsedLog && stream !== undefined ? undefined : checkServerList(client, servers, spec, stream),
+    });
+    if (greeting.kind === "refused") return greeting;
+    const warning = warnOfVersion(client.info?.version ?? "", greeting.info.config.num_replicas);
+    return warning === undefined ? greeting : { ...greeting, warnings: [...greeting.warnings, warning] };
+  }
+
+  /** @returns undefined for a replicated stream */
+  async describeHost(stream: StreamInfo, unknownRun: string): Promise<StreamHost | undefined> {
+    if (stream.config.num_replicas > 1) return undefined;
+    return describeHost(this.#client, stream, unknownRun, this.#settings.clock);
   }
 
   /**

@@ -87,6 +87,15 @@ export const STREAM_PROBE_MS = 1_500;
 /** How often that stream must answer before a node reports it. A local stream that is being created or deleted can answer once. */
 export const STREAM_PROBES = 2;
 
+/** How long a starting node waits for the greetings of the other servers if the stream exists. One that hangs delays its first lock. */
+export const GREETING_WAIT_MS = 250;
+
+/** Interval between the messages that test a route, in milliseconds. A new subscription takes a moment to reach other servers. */
+export const ROUTE_PROBE_EVERY_MS = 20;
+
+/** How much of a server's id identifies its run. Each entry carries it. Twelve characters have 44 random bits and a checksum. */
+export const RUN_LENGTH = 12;
+
 /** How long closing waits for pending writes, in milliseconds. A hung server must not block it. */
 export const CLOSE_TIMEOUT_MS = 1_000;
 

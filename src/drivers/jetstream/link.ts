@@ -3,11 +3,12 @@ import { TlsError } from "../../clients/nats/tls.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction } from "../../kernel/random.ts";
 import { afterListening } from "../../kernel/time/active-time.ts";
-import type { Cancel } from "../../kernel/time/clock.ts";
+import { type Cancel, monotonicNow } from "../../kernel/time/clock.ts";
 import { encodeEntry, type LogEntry, type LogNote } from "../../lease/codec/entry.ts";
 import { LOG_START } from "../../lease/codec/log-mark.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
 import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.ts";
+import { leaseTimes } from "../../lease/settings.ts";
 import { type ConnectionSettings, JetstreamConnection } from "./connection.ts";
 import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, permissionWarning } from "./errors.ts";
 import { CATCH_UP_TIMEOUT_MS, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
@@ -20,6 +21,7 @@ import type { JetstreamLeasesSettings } from "./options.ts";
 import { RequestOutcomes } from "./outcomes.ts";
 import { RefusalBackoff } from "./refusal-backoff.ts";
 import { LeaseReplica } from "./replica.ts";
+import { RestartGuard } from "./restart-guard.ts";
 import { ServerFinder } from "./server-finder.ts";
 import { StaleReplyFilter } from "./stale-reply-filter.ts";
 import { lastReadableSequence, planOf, type StreamSpec } from "./stream.ts";
@@ -68,6 +70,7 @@ export class JetstreamLink {
   readonly #losses: LogLossTracker;
   #isTrusted = true;
   readonly #resets = new LogResetTracker();
+  readonly #restarts: RestartGuard;
   #dialing: Promise<void>;
   readonly #redial: ReconnectBackoff;
   #cancelCheck: Cancel = () => undefined;
@@ -88,6 +91,9 @@ export class JetstreamLink {
     );
     this.#servers = new ServerFinder(nats, clock, random);
     this.#losses = new LogLossTracker(random, settings.jetstream.lease.ttlMs / LOSS_REPORTS_PER_TTL);
+    this.#restarts = new RestartGuard(leaseTimes(settings.jetstream.lease).guardMs, () =>
+      monotonicNow(clock),
+    );
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
     this.#checkTimeouts();
@@ -98,8 +104,11 @@ export class JetstreamLink {
     const session = this.#session;
     if (session?.isOpen !== true) return;
     if (request.kind === "open") this.#resets.opened(request.session);
+    const refusal = this.#restarts.refusalOf(request);
     if ("session" in request && this.#resets.hasEnded(request.session))
       this.#replyNoSession(session, id, request);
+    else if (refusal !== undefined)
+      this.#dependencies.clock.endOfTurn(this.#replyLater(session, id, refusal));
     else this.#publish(session, id, request);
   }
 
@@ -203,7 +212,9 @@ export class JetstreamLink {
       isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
       isHanging: () => session.staleReplies.hasTimedOut(connection.replyTimeMs),
     });
-    const greeting = await connection.checkStream(this.#streamSite === "elsewhere");
+    const list = this.#servers.listBeside(server.address, settings.clientName);
+    const site = this.#streamSite;
+    const greeting = await connection.checkStream(list, site === "elsewhere", site === "here");
     if (this.#session !== session) return;
     if (greeting.kind === "refused") {
       if (greeting.isElsewhere) this.#streamSite ??= "elsewhere";
@@ -211,6 +222,10 @@ export class JetstreamLink {
       return;
     }
     this.#streamSite = "here";
+    const host = await connection.describeHost(greeting.info, author);
+    if (this.#session !== session) return;
+    if (host?.run === author) this.#warnings.onUnknownHost();
+    this.#restarts.connected(host);
     const { first_seq, last_seq } = greeting.info.state;
     const readUpTo = this.#reader?.last.at ?? 0;
     if (last_seq < readUpTo) {
@@ -251,6 +266,7 @@ export class JetstreamLink {
     this.#resets.recordReset();
     this.#replica = this.#makeReplica();
     this.#reader = new LogReader(this.#replica, Math.max(1, first), this.#settings.jetstream.lease.ttlMs);
+    this.#reader.onEntry = ({ stamp }, writtenMs) => this.#restarts.read(stamp, writtenMs);
     return Math.max(1, first);
   }
 
@@ -320,7 +336,7 @@ export class JetstreamLink {
     const isLate = session.staleReplies.isLate(number, session.connection?.replyTimeMs ?? 0);
     if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
     if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
-    else this.#handlers.onReply(id, isLate ? TOO_LATE : reply);
+    else this.#handlers.onReply(id, isLate ? TOO_LATE : this.#restarts.amend(reply));
   }
 
   /** Reports a reconnect, so that the caller renews its lease session immediately and learns that it has ended. */
@@ -361,6 +377,7 @@ export class JetstreamLink {
       );
     }
     session.isOpen = true;
+    this.#restarts.caughtUp(this.#replica.hasSessions);
     session.cancelDeadline();
     this.#redial.reset();
     this.#warnings.onUsable();
@@ -427,7 +444,7 @@ export class JetstreamLink {
     session.staleReplies.onSent(this.#lastEntryNumber, session.connection?.replyTimeMs ?? 0);
     const mark = this.#reader?.mark ?? LOG_START;
     const entry = { author: session.author, number: this.#lastEntryNumber, id, configuration, mark, request };
-    session.connection?.publish("entry", encodeEntry(entry), id);
+    session.connection?.publish("entry", encodeEntry({ ...entry, stamp: this.#restarts.stamp }), id);
   }
 
   /** Periodic check for expired sessions, finished guard periods and an unresponsive stream. */

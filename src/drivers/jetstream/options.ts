@@ -16,7 +16,7 @@ import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../le
 export interface JetstreamLeasesOptions extends Omit<NatsBusOptions, "connection" | "advisories"> {
   /**
    * The number of NATS servers that store the lease log: 1, 3 or 5. Default: 3, which survives the loss of one server, or 1 if
-   * the server is not in a cluster.
+   * the server is not in a cluster. Without this option, an existing stream with one replica is used too.
    */
   readonly replicas?: 1 | 3 | 5 | undefined;
   /**

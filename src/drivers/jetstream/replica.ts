@@ -74,6 +74,10 @@ export class LeaseReplica {
     return this.#data.size;
   }
 
+  get hasSessions(): boolean {
+    return this.#activity.size > 0;
+  }
+
   get maxToken(): number {
     return Math.max(this.#data.maxToken, this.#data.floor);
   }

@@ -6,6 +6,7 @@ import { messageOf } from "../../kernel/errors/errors.ts";
 import { fraction, type Random } from "../../kernel/random.ts";
 import type { Clock } from "../../kernel/time/clock.ts";
 import { type GreetedServer, probeServer } from "./connect.ts";
+import type { ServerList } from "./server-list.ts";
 
 /** Picks the first server to send its NATS greeting, because the client would wait on a hung one. Failed servers come last. */
 export class ServerFinder {
@@ -17,6 +18,7 @@ export class ServerFinder {
   readonly #failed = new Set<ServerAddress>();
   #failures = 0;
   #search = new AbortController();
+  readonly #stopped = new AbortController();
 
   constructor(nats: NatsSettings, clock: Clock, random: Random) {
     this.#nats = nats;
@@ -35,6 +37,7 @@ export class ServerFinder {
   }
 
   stop(): void {
+    this.#stopped.abort();
     this.#search.abort();
   }
 
@@ -71,6 +74,23 @@ export class ServerFinder {
     search.abort();
     if (found === undefined) throw new Error(`no server answers: ${failures.join(", ")}`);
     return found;
+  }
+
+  /** Describes the configured servers other than this one. */
+  listBeside(own: ServerAddress, clientName: string): ServerList {
+    const [nats, clock, { signal }] = [this.#nats, this.#clock, this.#stopped];
+    const resolver = { find: (host: string) => this.#hostsOf(host) };
+    const greet = async (address: ServerAddress, timeoutMs: number): Promise<GreetedServer> =>
+      isHandshakeFirst(nats.tls)
+        ? { address, info: undefined, hosts: await resolver.find(address.host) }
+        : probeServer(address, resolver, { timeoutMs, clock, signal, willRetry: true });
+    return {
+      nats,
+      clock,
+      clientName,
+      greet,
+      others: nats.servers.filter((address) => address !== own),
+    };
   }
 
   /** One name may stand for several servers, so each failure puts another of its IP addresses first. */

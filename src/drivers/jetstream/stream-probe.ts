@@ -1,6 +1,13 @@
-import { headers, type Msg, type NatsConnection, type QueuedIterator, RequestStrategy } from "nats";
+import {
+  headers,
+  type Msg,
+  type MsgHdrs,
+  type NatsConnection,
+  type QueuedIterator,
+  RequestStrategy,
+} from "nats";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
-import type { Cancel } from "../../kernel/time/clock.ts";
+import type { Cancel, Clock } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import { PACKAGE_TIMEOUT_MS, STREAM_PROBE_MS } from "./limits.ts";
 import type { StreamSpec } from "./stream.ts";
@@ -18,20 +25,36 @@ export async function countStreams(
 ): Promise<number> {
   const condition = headers();
   condition.set("Nats-Expected-Stream", "*");
-  const options = { headers: condition, strategy: RequestStrategy.Timer, maxWait: PACKAGE_TIMEOUT_MS };
   let count = 0;
+  for await (const reply of repliesTo(client, plan.subjects.replace(">", "entry"), "", clock, condition)) {
+    // Another program that listens to these subjects may reply too.
+    if (/"stream":\s*"([^"]*)"/.exec(reply.string())?.[1] === plan.stream) count += 1;
+    if (count === max) break;
+  }
+  return count;
+}
+
+/** Yields the replies that arrive within `STREAM_PROBE_MS`. */
+export async function* repliesTo(
+  client: NatsConnection,
+  subject: string,
+  body: string,
+  clock: Clock,
+  headers?: MsgHdrs,
+): AsyncGenerator<Msg> {
+  const options = {
+    ...(headers && { headers }),
+    strategy: RequestStrategy.Timer,
+    maxWait: PACKAGE_TIMEOUT_MS,
+  };
   let cancel: Cancel | undefined;
   try {
-    const replies = await client.requestMany(plan.subjects.replace(">", "entry"), "", options);
+    const replies = await client.requestMany(subject, body, options);
     cancel = afterActiveTime(clock, STREAM_PROBE_MS, () => (replies as QueuedIterator<Msg>).stop());
-    for await (const reply of replies) {
-      // Another program that listens to these subjects may reply too.
-      if (/"stream":\s*"([^"]*)"/.exec(reply.string())?.[1] === plan.stream) count += 1;
-      if (count === max) break;
-    }
+    yield* replies;
   } catch {
     // There are no responders. Or a permission or the connection is missing, which the next request reports.
+  } finally {
+    cancel?.();
   }
-  cancel?.();
-  return count;
 }

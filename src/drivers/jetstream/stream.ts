@@ -3,12 +3,13 @@ import {
   type JetStreamManager,
   nanos,
   RetentionPolicy,
+  type ServerInfo,
   StorageType,
   type StreamConfig,
   type StreamInfo,
 } from "nats";
-import { isDisabled, refusalOf, remedyFor } from "./errors.ts";
-import { STREAM_PROBES } from "./limits.ts";
+import { isDisabled, NOT_CLUSTERED, refusalOf, remedyFor, STREAM_NOT_FOUND } from "./errors.ts";
+import { RUN_LENGTH, STREAM_PROBES } from "./limits.ts";
 
 /** The result of checking the server and the stream on a new connection. */
 export type StreamCheck =
@@ -24,6 +25,8 @@ export interface StreamSpec {
   readonly hasExplicitReplicas: boolean;
   /** The size limit for a newly created stream, or undefined for no limit. */
   readonly maxBytes: number | undefined;
+  /** The run of a server that is known to be alone. A new stream records it, so that a restart shows even if no entry survives. */
+  readonly run?: string | undefined;
 }
 
 const DEFAULT_REPLICAS = 3;
@@ -39,15 +42,31 @@ export function planOf(bucket: string, replicas?: number, maxBytes?: number): St
   };
 }
 
-/** @param cluster the cluster name from the server's INFO, if any */
-export function planFor(plan: StreamSpec, cluster: string | undefined): StreamSpec {
-  return plan.hasExplicitReplicas || cluster !== undefined ? plan : { ...plan, replicas: 1 };
+/** Adapts the plan to a server. Its JetStream may be alone even if it reports a cluster, which only creating a stream reveals. */
+export function planFor(
+  plan: StreamSpec,
+  server: Pick<ServerInfo, "cluster" | "server_id"> | undefined,
+): StreamSpec {
+  return server?.cluster === undefined ? planAlone(plan, server?.server_id) : plan;
+}
+
+function planAlone(plan: StreamSpec, serverId = ""): StreamSpec {
+  return { ...plan, replicas: plan.hasExplicitReplicas ? plan.replicas : 1, run: runOf(serverId) };
+}
+
+/** Identifies a server's process, because a server takes a new random id at each start. */
+export function runOf(serverId: string): string {
+  return serverId.slice(-RUN_LENGTH);
+}
+
+/** Returns the run of the server that created the stream, if it was alone. */
+export function createdIn({ description = "" }: StreamConfig): string | undefined {
+  return /\(run (\w+)\)$/.exec(description)?.[1];
 }
 
 /** The version that introduced single-replica in-memory consumers with idle heartbeats. */
 const OLDEST_VERSION = [2, 9] as const;
 
-const STREAM_NOT_FOUND = 10_059;
 const STREAM_DIFFERS = 10_058;
 
 const SINGLE_REPLICA_WARNING =
@@ -103,22 +122,34 @@ export async function locateStream(
   }
 }
 
+export interface StreamSearch {
+  readonly serverId: string | undefined;
+  /** Resolves to true if a stream of the plan's name receives this client's entries. */
+  probe(): Promise<boolean>;
+  /** Resolves to the reason why the stream, or a new one, must not be used with the configured servers. */
+  checkServers(plan: StreamSpec, stream: StreamInfo | undefined): Promise<string | undefined>;
+}
+
 /** Finds or creates the stream, and checks that its configuration cannot lose entries. */
 export async function findStream(
   manager: JetStreamManager,
   plan: StreamSpec,
-  probe: () => Promise<boolean>,
+  search: StreamSearch,
 ): Promise<StreamCheck> {
   try {
-    const found = await locateStream(manager, plan, probe);
+    const found = await locateStream(manager, plan, search.probe);
     if (found === "elsewhere")
       return { kind: "refused", message: streamElsewhereWarning(plan), isElsewhere: true };
+    const serverFault = await search.checkServers(plan, found === "missing" ? undefined : found);
+    if (serverFault !== undefined) return { kind: "refused", message: serverFault };
     const info = found === "missing" ? await createStream(manager, plan) : found;
     const fault = checkStreamConfig(info.config, plan);
     if (fault !== undefined) return { kind: "refused", message: `The stream ${plan.stream} ${fault}.` };
-    return { kind: "ready", info, warnings: plan.replicas === 1 ? [SINGLE_REPLICA_WARNING] : [] };
+    return { kind: "ready", info, warnings: info.config.num_replicas === 1 ? [SINGLE_REPLICA_WARNING] : [] };
   } catch (error) {
     const refusal = refusalOf(error);
+    if (refusal.code === NOT_CLUSTERED && !plan.hasExplicitReplicas && plan.replicas > 1)
+      return findStream(manager, planAlone(plan, search.serverId), search);
     const message = `Cannot use the stream ${plan.stream}: ${refusal.description}. ${remedyFor(refusal, plan)}.`;
     return { kind: "refused", message };
   }
@@ -142,11 +173,11 @@ export function lastReadableSequence({ deleted = [], last_seq }: StreamInfo["sta
   return last;
 }
 
-function configOf({ maxBytes, replicas, stream, subjects }: StreamSpec): Partial<StreamConfig> {
+function configOf({ maxBytes, replicas, run, stream, subjects }: StreamSpec): Partial<StreamConfig> {
   return {
     name: stream,
     subjects: [subjects],
-    description: "Leases of rollcall. Nothing else may write here; see docs/jetstream.md",
+    description: `Leases of rollcall. Nothing else may write here; see docs/jetstream.md${run === undefined ? "" : ` (run ${run})`}`,
     num_replicas: replicas,
     storage: StorageType.File,
     retention: RetentionPolicy.Limits,
@@ -166,7 +197,8 @@ export function checkStreamConfig(config: StreamConfig, plan: StreamSpec): strin
   if (config.subjects.length !== 1 || config.subjects[0] !== plan.subjects) {
     return `has the subjects ${config.subjects.join(", ")} instead of ${plan.subjects}. ${remake}`;
   }
-  if (config.num_replicas !== plan.replicas) {
+  // A server with a leaf connection reports a cluster although it is alone, so the default does not rule out one replica.
+  if (config.num_replicas !== plan.replicas && (plan.hasExplicitReplicas || config.num_replicas > 1)) {
     const configured = `but this node is configured for ${plan.replicas}`;
     return `has ${config.num_replicas} replicas, ${configured}. Set the same replicas on all nodes, or edit the stream`;
   }
@@ -178,7 +210,7 @@ export function checkStreamConfig(config: StreamConfig, plan: StreamSpec): strin
   if (config.max_age > 0) return "deletes old entries. Edit it to max_age: 0";
   if (config.max_msgs_per_subject > 0)
     return `keeps only ${config.max_msgs_per_subject} messages per subject. ${remake}`;
-  if (config.storage !== StorageType.File && plan.replicas === 1) {
+  if (config.storage !== StorageType.File && config.num_replicas === 1) {
     return `is stored in the memory of one server, and would be lost at a restart. ${remake}`;
   }
   return undefined;

@@ -17,6 +17,12 @@ export type LogNote =
   /** A node has waited for the full length of this guard period. */
   | { readonly kind: "endGuard"; readonly guard: string };
 
+/** The run of a stream's only server, and how much longer the author grants nothing because that run may be new. */
+export interface RunStamp {
+  readonly run: string;
+  readonly waitMs: number;
+}
+
 export interface LogEntry {
   /** A unique id of the node connection that wrote the entry. */
   readonly author: string;
@@ -28,15 +34,26 @@ export interface LogEntry {
   /** How much of the log the author had applied when it wrote this entry. */
   readonly mark: LogMark;
   readonly request: LeaseRequest | LogNote;
+  /** Does not affect the state. It follows the mark, where nodes that do not know it ignore it. */
+  readonly stamp?: RunStamp | undefined;
 }
 
 /** Maximum number of fields in a request. The mark comes after this many, where nodes with an older layout ignore it. */
 const MAX_REQUEST_FIELDS = 3;
 
-export function encodeEntry({ author, configuration, id, mark, number, request }: LogEntry): Uint8Array {
+export function encodeEntry({
+  author,
+  configuration,
+  id,
+  mark,
+  number,
+  request,
+  stamp,
+}: LogEntry): Uint8Array {
   const fields = fieldsOfEntry(request);
   const padding = Array.from({ length: MAX_REQUEST_FIELDS - fields.length }, () => null);
-  return pack([author, number, id, configuration, request.kind, ...fields, ...padding, ...markFields(mark)]);
+  const tail = [...markFields(mark), ...(stamp === undefined ? [] : [stamp.run, stamp.waitMs])];
+  return pack([author, number, id, configuration, request.kind, ...fields, ...padding, ...tail]);
 }
 
 export function markFields({ count, digest, epoch }: LogMark): readonly number[] {
@@ -66,6 +83,9 @@ function fieldsOfEntry(request: LeaseRequest | LogNote): readonly unknown[] {
 /** @throws MalformedError if the data is not a valid entry */
 export function decodeEntry(data: Uint8Array): LogEntry {
   const [author, number, id, configuration, kind, ...rest] = list(unpack(data));
+  const [, , , run, waitMs] = rest.slice(MAX_REQUEST_FIELDS);
+  // A bad stamp must not make the entry malformed, or nodes that ignore stamps would compute another state.
+  const isStamped = typeof run === "string" && typeof waitMs === "number" && waitMs >= 0;
   return {
     author: text(author),
     number: integer(number),
@@ -73,6 +93,7 @@ export function decodeEntry(data: Uint8Array): LogEntry {
     configuration: text(configuration),
     mark: readMark(rest.slice(MAX_REQUEST_FIELDS)),
     request: readRequest(text(kind), rest),
+    ...(isStamped && { stamp: { run, waitMs } }),
   };
 }
 

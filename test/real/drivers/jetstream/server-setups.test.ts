@@ -1,8 +1,8 @@
-import { execFile } from "node:child_process";
 import { connect } from "nats";
 import { expect, test } from "vitest";
 import { jetstreamLeases } from "../../../../src/jetstream.ts";
 import { SessionClient } from "../../../contract/lease/session-client.ts";
+import { doctor } from "../../../support/doctor.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
@@ -46,13 +46,8 @@ async function propagate(from: NatsServer, to: NatsServer): Promise<void> {
   await eventually(() => client.request("ping").then(Boolean, () => false));
 }
 
-function doctor({ url }: NatsServer): Promise<string> {
-  const env = { NATS_URL: url, ROLLCALL_LEASES: "jetstream" };
-  return new Promise((resolve) => {
-    execFile(process.execPath, ["dist/cli/main.js", "doctor", "--json"], { env }, (_error, out) =>
-      resolve(out),
-    );
-  });
+async function doctorAt({ url }: NatsServer): Promise<string> {
+  return JSON.stringify(await doctor({ NATS_URL: url, ROLLCALL_LEASES: "jetstream" }));
 }
 
 test.concurrent.each([
@@ -94,9 +89,9 @@ test.concurrent("doctor reports a stream at another site, and a second stream", 
   const config = { name: STREAM, subjects: ["rollcall-lease.default.>"] };
   await (await adminOf(hub)).streams.add(config);
   await propagate(hub, leaf);
-  expect(await doctor(leaf)).toContain("already exists on other NATS servers");
+  expect(await doctorAt(leaf)).toContain("already exists on other NATS servers");
   await (await adminOf(leaf)).streams.add(config);
-  expect(await doctor(leaf)).toContain("A second stream");
+  expect(await doctorAt(leaf)).toContain("A second stream");
 });
 
 test.concurrent("other listeners on the log's subjects do not prevent the stream's creation", async () => {

@@ -84,5 +84,6 @@ test("the lease driver accepts a JetStream stream that another node created conc
     return lookups === 1 ? failure(10_059) : Promise.resolve({ config });
   };
   const manager = { streams: { info, add: () => failure(10_058) } } as unknown as JetStreamManager;
-  expect(await findStream(manager, plan, async () => false)).toMatchObject({ kind: "ready", warnings: [] });
+  const search = { serverId: "id", probe: async () => false, checkServers: async () => undefined };
+  expect(await findStream(manager, plan, search)).toMatchObject({ kind: "ready", warnings: [] });
 });

@@ -56,7 +56,8 @@ async function open(version = "2.11.0") {
     settings,
     handlers,
   ]);
-  const check = await connection.checkStream();
+  const servers = { nats, clock, others: [], clientName: "a", greet: vi.fn() };
+  const check = await connection.checkStream(servers, false, false);
   await connection.read(info, 0);
   const receive = (message: object) =>
     callbacks.get("in.log")?.(null, { data: new Uint8Array(), ...message });

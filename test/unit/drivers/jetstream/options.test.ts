@@ -96,7 +96,9 @@ test.each([
   ["uses the configured replica count on a standalone NATS server", 5, undefined, 5],
   ["uses the configured replica count in a NATS cluster", 1, "c1", 1],
 ])("the JetStream lease stream %s", (_label, asked, cluster, replicas) => {
-  expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
+  expect(planFor(planOf("b", asked), { server_id: "id", ...(cluster && { cluster }) }).replicas).toBe(
+    replicas,
+  );
 });
 
 describe("an existing stream", () => {

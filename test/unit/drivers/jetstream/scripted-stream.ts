@@ -2,6 +2,7 @@ import { vi } from "vitest";
 import type { GreetedServer } from "../../../../src/drivers/jetstream/connect.ts";
 import { JetstreamConnection } from "../../../../src/drivers/jetstream/connection.ts";
 import { jetstreamLeases } from "../../../../src/drivers/jetstream/leases.ts";
+import { checkJetstreamLeases } from "../../../../src/drivers/jetstream/options.ts";
 import { ServerFinder } from "../../../../src/drivers/jetstream/server-finder.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { decodeEntry, type LogEntry } from "../../../../src/lease/codec/entry.ts";
@@ -48,6 +49,10 @@ export class ScriptedStream implements AsyncDisposable {
     vi
       .spyOn(ServerFinder.prototype, "find")
       .mockResolvedValue({ address: { text: "scripted" } } as GreetedServer),
+    vi.spyOn(ServerFinder.prototype, "listBeside").mockImplementation((_own, clientName) => {
+      const { nats } = checkJetstreamLeases({});
+      return { nats, clientName, clock: this.clock, others: [], greet: vi.fn() };
+    }),
     vi.spyOn(JetstreamConnection, "open").mockImplementation(async (_server, settings, handlers) => {
       const client = new ScriptedClient(this, settings.clientName);
       this.clients.push(client);

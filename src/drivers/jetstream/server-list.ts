@@ -1,0 +1,107 @@
+import { createInbox, type NatsConnection, type StreamInfo } from "nats";
+import type { ServerAddress } from "../../clients/nats/address.ts";
+import type { NatsSettings } from "../../clients/nats/options.ts";
+import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import type { Clock } from "../../kernel/time/clock.ts";
+import { connectTo, type GreetedServer } from "./connect.ts";
+import { isDisabled, refusalOf, STREAM_NOT_FOUND } from "./errors.ts";
+import { GREETING_WAIT_MS, ROUTE_PROBE_EVERY_MS, STREAM_PROBE_MS } from "./limits.ts";
+import { SocketSweeper } from "./sockets.ts";
+import type { StreamSpec } from "./stream.ts";
+import { withTimeout } from "./timeouts.ts";
+
+export interface ServerList {
+  readonly nats: NatsSettings;
+  /** All configured addresses except the one that the client is connected to. */
+  readonly others: readonly ServerAddress[];
+  readonly clientName: string;
+  readonly clock: Clock;
+  greet(address: ServerAddress, timeoutMs: number): Promise<GreetedServer>;
+}
+
+/** How another address relates to the client's server. `harmless`: it is the same server, or has no JetStream. */
+type Relation = "harmless" | "linked" | "separate" | "silent";
+
+/**
+ * Checks that no other configured server could keep a second stream, which would give a name two holders.
+ * @param stream undefined if the client is about to create it
+ * @returns what is wrong and how to fix it, or undefined if nothing is
+ */
+export async function checkServerList(
+  client: NatsConnection,
+  list: ServerList,
+  plan: StreamSpec,
+  stream: StreamInfo | undefined,
+): Promise<string | undefined> {
+  const relations = await Promise.all(
+    list.others.map((address) => relationOf(address, client, list, plan, stream).catch(() => "silent")),
+  );
+  const labelsOf = (relation: Relation): string =>
+    list.others.flatMap(({ label }, index) => (relations[index] === relation ? [label] : [])).join(", ");
+  if (relations.includes("separate")) {
+    return `The configured NATS servers are not one cluster, so a strict name could have two holders: ${labelsOf("separate")} and the server in use do not share their JetStream. Join the servers with routes, or list only those of one cluster in NATS_URL or jetstreamLeases({ servers }).`;
+  }
+  // A cluster may lack a server. But beside a server that seems to be alone, a silent one may have the stream already.
+  if (stream !== undefined || plan.replicas > 1 || relations.includes("linked")) return undefined;
+  if (!relations.includes("silent")) return undefined;
+  return `Cannot create the stream ${plan.stream} on a single NATS server, because it may already exist on ${labelsOf("silent")}, which does not answer. Start all servers and join them in one cluster, or list only one in NATS_URL or jetstreamLeases({ servers }).`;
+}
+
+/** Rejects if the server does not answer in time, as one that is down or cut off from its cluster. */
+async function relationOf(
+  address: ServerAddress,
+  client: NatsConnection,
+  { clientName: name, clock, greet, nats }: ServerList,
+  plan: StreamSpec,
+  stream: StreamInfo | undefined,
+): Promise<Relation> {
+  const server = await greet(address, stream === undefined ? STREAM_PROBE_MS : GREETING_WAIT_MS);
+  if (server.info !== undefined && server.info["server_id"] === client.info?.server_id) return "harmless";
+  const other = await connectTo(server, { ...nats, dialTimeoutMs: STREAM_PROBE_MS }, { name }, clock);
+  try {
+    if (other.info?.server_id === client.info?.server_id) return "harmless";
+    const created = await withTimeout(clock, STREAM_PROBE_MS, async (timeout) => {
+      const { streams } = await other.jetstreamManager({ checkAPI: false, timeout });
+      return (await streams.info(plan.stream)).created;
+    }).catch((error: unknown) => {
+      if (refusalOf(error).code !== STREAM_NOT_FOUND) throw error;
+    });
+    if (created !== undefined && created === stream?.created) return "linked";
+    // A name proves nothing: separate clusters may have the same one, and so may servers without routes.
+    const isNamesake = other.info?.cluster !== undefined && other.info.cluster === client.info?.cluster;
+    return isNamesake && (await hasRoute(other, client, nats, plan, clock)) ? "linked" : "separate";
+  } catch (error) {
+    return isDisabled(refusalOf(error)) ? "harmless" : "silent";
+  } finally {
+    void other.close();
+    new SocketSweeper(other).onClose();
+  }
+}
+
+/** Has JetStream send its reply to the other client, because the user may not be allowed to publish to an inbox itself. */
+async function hasRoute(
+  from: NatsConnection,
+  to: NatsConnection,
+  { inboxPrefix }: NatsSettings,
+  { stream }: StreamSpec,
+  clock: Clock,
+): Promise<boolean> {
+  const reply = createInbox(inboxPrefix);
+  const subscription = to.subscribe(reply);
+  const ask = (): void => {
+    if (!from.isClosed()) from.publish(`$JS.API.STREAM.INFO.${stream}`, "", { reply });
+    cancel = afterActiveTime(clock, ROUTE_PROBE_EVERY_MS, ask);
+  };
+  let cancel = afterActiveTime(clock, 0, ask);
+  try {
+    const first = await withTimeout(clock, STREAM_PROBE_MS, () =>
+      subscription[Symbol.asyncIterator]().next(),
+    );
+    return first.done !== true;
+  } catch {
+    return false;
+  } finally {
+    cancel();
+    subscription.unsubscribe();
+  }
+}

@@ -90,9 +90,6 @@ export const STREAM_PROBES = 2;
 /** How long a starting node waits for the greetings of the other servers if the stream exists. One that hangs delays its first lock. */
 export const GREETING_WAIT_MS = 250;
 
-/** Interval between the messages that test a route, in milliseconds. A new subscription takes a moment to reach other servers. */
-export const ROUTE_PROBE_EVERY_MS = 20;
-
 /** How much of a server's id identifies its run. Each entry carries it. Twelve characters have 44 random bits and a checksum. */
 export const RUN_LENGTH = 12;
 

@@ -1,13 +1,15 @@
-import { createInbox, type NatsConnection, type StreamInfo } from "nats";
+import type { NatsConnection, StreamInfo } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
-import { afterActiveTime } from "../../kernel/time/active-time.ts";
+import { CONNECTIONS_SUBJECT, parseJson } from "../../clients/nats/system-messages.ts";
 import type { Clock } from "../../kernel/time/clock.ts";
+import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
 import { isDisabled, refusalOf, STREAM_NOT_FOUND } from "./errors.ts";
-import { GREETING_WAIT_MS, ROUTE_PROBE_EVERY_MS, STREAM_PROBE_MS } from "./limits.ts";
+import { GREETING_WAIT_MS, STREAM_PROBE_MS } from "./limits.ts";
 import { SocketSweeper } from "./sockets.ts";
 import type { StreamSpec } from "./stream.ts";
+import { repliesTo } from "./stream-probe.ts";
 import { withTimeout } from "./timeouts.ts";
 
 export interface ServerList {
@@ -68,8 +70,8 @@ async function relationOf(
     });
     if (created !== undefined && created === stream?.created) return "linked";
     // A name proves nothing: separate clusters may have the same one, and so may servers without routes.
-    const isNamesake = other.info?.cluster !== undefined && other.info.cluster === client.info?.cluster;
-    return isNamesake && (await hasRoute(other, client, nats, plan, clock)) ? "linked" : "separate";
+    if (other.info?.cluster === undefined || other.info.cluster !== client.info?.cluster) return "separate";
+    return await testRoute(client, other.info.server_id, clock);
   } catch (error) {
     return isDisabled(refusalOf(error)) ? "harmless" : "silent";
   } finally {
@@ -78,30 +80,13 @@ async function relationOf(
   }
 }
 
-/** Has JetStream send its reply to the other client, because the user may not be allowed to publish to an inbox itself. */
-async function hasRoute(
-  from: NatsConnection,
-  to: NatsConnection,
-  { inboxPrefix }: NatsSettings,
-  { stream }: StreamSpec,
-  clock: Clock,
-): Promise<boolean> {
-  const reply = createInbox(inboxPrefix);
-  const subscription = to.subscribe(reply);
-  const ask = (): void => {
-    if (!from.isClosed()) from.publish(`$JS.API.STREAM.INFO.${stream}`, "", { reply });
-    cancel = afterActiveTime(clock, ROUTE_PROBE_EVERY_MS, ask);
-  };
-  let cancel = afterActiveTime(clock, 0, ask);
-  try {
-    const first = await withTimeout(clock, STREAM_PROBE_MS, () =>
-      subscription[Symbol.asyncIterator]().next(),
-    );
-    return first.done !== true;
-  } catch {
-    return false;
-  } finally {
-    cancel();
-    subscription.unsubscribe();
+/** Every server that the client's server has a route to replies to this query. Without the permission for it, none does. */
+async function testRoute(client: NatsConnection, serverId: string, clock: Clock): Promise<Relation> {
+  let relation: Relation = "silent";
+  for await (const reply of repliesTo(client, CONNECTIONS_SUBJECT, JSON.stringify({ limit: 1 }), clock)) {
+    const { server } = looseFields<"server">(parseJson(reply.data));
+    if (looseFields<"id">(server).id === serverId) return "linked";
+    relation = "separate";
   }
+  return relation;
 }

@@ -55,13 +55,13 @@ describe("Redis servers that are unsuitable for leases", () => {
     expect(await fixture.warningOf(primary.url)).toMatch(
       /has replicas.*acceptReplicas: true.*ROLLCALL_LEASE_ACCEPT_REPLICAS/,
     );
-    const member = await fixture.member(redisLeases(primary.url, { acceptReplicas: true }));
-    expect(await member.take("x")).toBeGreaterThan(0);
-    expect(member.peer.warnings.join()).not.toContain("replica");
     const leases = async (variables: object) =>
       (await doctor({ REDIS_URLS: primary.url, ...variables })).filter(({ level }) => level === "fail");
     expect(await leases({})).toMatchObject([{ what: expect.stringContaining("has replicas") }]);
     expect(await leases({ ROLLCALL_LEASE_ACCEPT_REPLICAS: "true" })).toEqual([]);
+    const member = await fixture.member(redisLeases(primary.url, { acceptReplicas: true }));
+    expect(await member.take("x")).toBeGreaterThan(0);
+    expect(member.peer.warnings.join()).not.toContain("replica");
   });
 
   test("Redis leases stop using a server as soon as it gets a replica", async () => {

@@ -59,6 +59,9 @@ async function relationOf(
 ): Promise<Relation> {
   const server = await greet(address, stream === undefined ? STREAM_PROBE_MS : GREETING_WAIT_MS);
   if (server.info !== undefined && server.info["server_id"] === client.info?.server_id) return "harmless";
+  // Servers of one cluster usually advertise the same members, which spares the login.
+  const members = membersOf(client.info?.connect_urls);
+  if (members !== "" && members === membersOf(server.info?.["connect_urls"])) return "linked";
   const other = await connectTo(server, { ...nats, dialTimeoutMs: STREAM_PROBE_MS }, { name }, clock);
   try {
     if (other.info?.server_id === client.info?.server_id) return "harmless";
@@ -78,6 +81,10 @@ async function relationOf(
     void other.close();
     new SocketSweeper(other).onClose();
   }
+}
+
+function membersOf(urls: unknown): string {
+  return Array.isArray(urls) && urls.length > 1 ? urls.toSorted().join() : "";
 }
 
 /** Every server that the client's server has a route to replies to this query. Without the permission for it, none does. */

@@ -79,10 +79,10 @@ export class ServerFinder {
   /** Describes the configured servers other than this one. */
   listBeside(own: ServerAddress, clientName: string): ServerList {
     const [nats, clock, { signal }] = [this.#nats, this.#clock, this.#stopped];
-    const resolver = { find: (host: string) => this.#hostsOf(host) };
+    const resolver = { find: (host: string) => this.#resolve(host) };
     const greet = async (address: ServerAddress, timeoutMs: number): Promise<GreetedServer> =>
       isHandshakeFirst(nats.tls)
-        ? { address, info: undefined, hosts: await resolver.find(address.host) }
+        ? { address, info: undefined, host: await resolver.find(address.host) }
         : probeServer(address, resolver, { timeoutMs, clock, signal, willRetry: true });
     return {
       nats,

@@ -39,6 +39,7 @@ test.concurrent(
       servers: [`nats://127.0.0.1:${balancer.port}`],
       replicas: 3,
       ttlMs: LONG_TTL_MS,
+      bucket: "default",
     } as const;
     const roaming = await cluster.add("roaming", { leases: { kind: "jetstream", options } });
     await roaming.node.strictRegister("of roaming", undefined, { wait: true, timeoutMs: WAIT_TIMEOUT_MS });

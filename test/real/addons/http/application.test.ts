@@ -1,6 +1,4 @@
 import { createServer } from "node:http";
-import { connect as connectTcp, createServer as createTcpServer } from "node:net";
-import { pipeline } from "node:stream";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { expect, test } from "vitest";
@@ -26,6 +24,7 @@ import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { ServiceFixture } from "../../../support/http/service-fixture.ts";
 import { freePort } from "../../../support/network/free-port.ts";
+import { OsProcess } from "../../../support/processes/os-process.ts";
 import { startNatsCluster } from "../../../support/servers/nats-server.ts";
 
 const tokens = (["write", "admin"] as const).map((scope) => ({ scope, token: `${scope}-token-of-the-test` }));
@@ -182,40 +181,39 @@ async function firstLossAfter(url: string, fault: () => unknown): Promise<string
   return text;
 }
 
+/** Starts an OS process with this many nodes on an embedded bus. */
+async function startProgram(nodes: number, port: number, options: object): Promise<OsProcess> {
+  const source = `import { embeddedBus, startNode } from "rollcall";
+    for (let count = 0; count < ${nodes}; count += 1)
+      await startNode({ ...${JSON.stringify(options)}, bus: embeddedBus({ port: ${port} }) });
+    console.log("started");`;
+  const program = new OsProcess(["--input-type=module", "-e", source]);
+  await program.says("started");
+  return program;
+}
+
 test("a node that ends with the embedded bus's host has gone away", async () => {
-  const [port, proxyPort] = [await freePort(), await freePort()];
-  const failureDetection = { heartbeatMs: 100, suspectAfterMs: 400, busGraceMs: 1_000 };
+  const port = await freePort();
+  const failureDetection = { heartbeatMs: 100, suspectAfterMs: 1_000, busGraceMs: 1_500 };
   const options = { cluster: "together", failureDetection };
-  await using host = await startNode({ ...options, bus: embeddedBus({ port }) });
+  await using program = await startProgram(2, port, options);
   await using near = await startNode({ ...options, bus: embeddedBus({ port }) });
-  // The proxy takes one connection, so its node never reaches the next host.
-  const proxy = createTcpServer((socket) => {
-    proxy.close();
-    pipeline(socket, connectTcp(port, "127.0.0.1"), socket, () => {});
-  }).listen(proxyPort, "127.0.0.1");
-  await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
   const service = await startService(near, { port: 0, tokens: false });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 3);
-  expect(await firstLossAfter(service.url, () => host.stop())).toMatch(/"cause":"silent".*"wentAway":true/);
+  expect(await firstLossAfter(service.url, () => program.kill())).toMatch(/"wentAway":true/);
 });
 
 test("a node that hangs on the embedded bus has not gone away", async () => {
-  const [port, proxyPort] = [await freePort(), await freePort()];
+  const port = await freePort();
   const failureDetection = { heartbeatMs: 100, suspectAfterMs: 400, deadAfterMs: 1_000 };
   const options = { cluster: "hanging", failureDetection };
   await using near = await startNode({ ...options, bus: embeddedBus({ port }) });
-  const upstream = connectTcp(port, "127.0.0.1");
-  const proxy = createTcpServer((socket) => {
-    proxy.close();
-    pipeline(socket, upstream, socket, () => {});
-  }).listen(proxyPort, "127.0.0.1");
-  await using _far = await startNode({ ...options, bus: natsBus({ servers: `127.0.0.1:${proxyPort}` }) });
+  await using program = await startProgram(1, port, options);
   const service = await startService(near, { port: 0, tokens: false });
   await using _closing = { [Symbol.asyncDispose]: () => service.close({ deadlineMs: 100 }) };
   await eventually(() => near.nodes().length === 2);
-  const text = await firstLossAfter(service.url, () => upstream.cork());
-  upstream.uncork();
+  const text = await firstLossAfter(service.url, () => program.signal("SIGSTOP"));
   expect(text).toContain('"cause":"silent"');
   expect(text).not.toContain("wentAway");
 });

@@ -25,6 +25,6 @@ export function resolveOtherPackage(
   if (own?.isExclusive !== true || packageName === undefined || packageName === own.name) return "admit";
   if (!isStarting && !isExclusive) return "admit";
   if (!isStarting && incarnationOf(self) < incarnationOf(other)) return "ignore";
-  const message = `This node of the package ${JSON.stringify(own.name)} has no cluster name, and found the node ${other} of the package ${JSON.stringify(packageName)}. Set ROLLCALL_CLUSTER: to a different name for each project, or to the same name if they belong together.`;
+  const message = `This node of the package ${JSON.stringify(own.name)} has no cluster name other than "default", and found the node ${other} of the package ${JSON.stringify(packageName)}. Set ROLLCALL_CLUSTER: to a different name for each project, or to the same name if they belong together.`;
   return new InvalidArgumentError("ROLLCALL_CLUSTER", undefined, "a cluster name", message);
 }

@@ -231,12 +231,41 @@ describe("different routings", () => {
     createPubSub(a, { routing: first }).broadcast("still", "running");
   });
 
-  test("a node has at most 1,024 names of pub-subs", async () => {
-    const a = await new Shells("many").start("a");
-    for (const index of range(1_024)) createPubSub(a, { name: `n${index}` });
-    expect(() => createPubSub(a)).toThrow("too many pub-subs");
-    createPubSub(a, { name: "n0" });
+  async function withManyPubSubs(count: number) {
+    const shells = new Shells("many");
+    const [a, b] = await shells.startAll("a", "b");
+    for (const node of [a, b]) for (const index of range(count)) createPubSub(node, { name: `n${index}` });
+    await shells.run(100);
+    return { shells, a, b };
+  }
+
+  test("a node may have a pub-sub for each of thousands of tenants, which adds no traffic", async () => {
+    const [few, many] = [await withManyPubSubs(100), await withManyPubSubs(3_000)];
+    expect(many.a.stats().frames.bytesReceived).toBeLessThan(1.1 * few.a.stats().frames.bytesReceived);
   });
+
+  test.each(BOTH_ORDERS)("among many pub-subs, a subscriber with %s keeps out %s", async (first, second) => {
+    const { shells, a, b } = await withManyPubSubs(100);
+    createPubSub(a, { routing: first }).subscribe("news", () => undefined);
+    await shells.until(a.settled());
+    await shells.run(100);
+    expect(() => createPubSub(b, { routing: second })).toThrow(`has routing "${first}" on the node ${a.id}`);
+    createPubSub(b, { routing: first });
+    await shells.run(3_000);
+    expect(a.nodes()).toHaveLength(2);
+  });
+
+  test.each(BOTH_ORDERS)(
+    "among many pub-subs, an older node's %s stands against %s",
+    async (first, second) => {
+      const { shells, a, b } = await withManyPubSubs(100);
+      createPubSub(a, { routing: first });
+      createPubSub(b, { routing: second });
+      expect(await shells.until(b.closed, 2_500)).toMatchObject({ kind: "mismatch" });
+      await shells.run(3_000);
+      createPubSub(a, { routing: first }).broadcast("still", "running");
+    },
+  );
 
   test("one node cannot give a name two routings, or an unknown one", async () => {
     const a = await new Shells("one node").start("a");

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { checkStrictJobs } from "../../../../src/cli/doctor/strict-jobs.ts";
-import { type ClusterNode, defineObject, LeaseMismatchError } from "../../../../src/index.ts";
+import { type ClusterNode, defineObject, LeaseMismatchError, TimeoutError } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { SERVER_CHECK } from "../../../../src/node/strict/limits.ts";
 import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
@@ -94,6 +94,18 @@ test("a silent peer delays only the first grant", async () => {
   };
   expect(await timeOf("first")).toBeLessThan(SERVER_CHECK.waitMs + 100);
   expect(await timeOf("second")).toBeLessThan(100);
+});
+
+test("a registration that times out while it waits for a silent peer frees its name", async () => {
+  const { failure, shells, start } = setUpTwoStores();
+  const [a] = [await start("a"), await start("b")];
+  await shells.until(a.strictNames.lookup("job"));
+  shells.network.partition([["a"], ["b"]]);
+  const process = a.spawn();
+  const error = await failure(a.strictNames.register("job", process, { timeoutMs: 200 }));
+  expect(error).toBeInstanceOf(TimeoutError);
+  const lease = await shells.until(a.strictNames.register("job", process));
+  expect(lease.isHeld()).toBe(true);
 });
 
 test("a peer whose lease servers are down blocks nobody, and is refused when they return", async () => {

@@ -7,7 +7,6 @@ import { checkNatsOptions, type NatsSettings } from "../../clients/nats/options.
 import { isHandshakeFirst, negotiateTls, TlsError } from "../../clients/nats/tls.ts";
 import { connectTo, type GreetedServer, probeServer } from "../../drivers/jetstream/connect.ts";
 import { ONE_SITE_ADVICE } from "../../drivers/jetstream/errors.ts";
-import { ServerFinder } from "../../drivers/jetstream/server-finder.ts";
 import { checkServerList, type ServerList } from "../../drivers/jetstream/server-list.ts";
 import {
   checkVersion,
@@ -19,7 +18,6 @@ import {
 } from "../../drivers/jetstream/stream.ts";
 import { countStreams } from "../../drivers/jetstream/stream-probe.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
-import { SeededRandom } from "../../kernel/random.ts";
 import { waitAtMost } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import type { Environment } from "../environment.ts";
@@ -190,15 +188,21 @@ async function dial(
     address,
     greeting: probe(address, environment).catch(messageOf),
   }));
-  const finder = new ServerFinder(settings, realClock, new SeededRandom("doctor"));
   const failures: string[] = [];
   for (const { address, greeting } of greetings) {
     const server = await greeting;
     try {
       if (typeof server !== "string")
         return {
-          servers: finder.listBeside(address, "rollcall doctor"),
-          connection: await connectTo(server, settings, { name: "rollcall doctor" }, realClock),
+          servers: {
+            nats: settings,
+            own: server,
+            clientName: CLIENT_NAME,
+            clock: realClock,
+            // A starting node gives up on a greeting much sooner, and can miss a distant server.
+            greet: (other) => probe(other, environment),
+          },
+          connection: await connectTo(server, settings, { name: CLIENT_NAME }, realClock),
         };
       failures.push(`${address.label} (${server})`);
     } catch (error) {
@@ -211,6 +215,8 @@ async function dial(
 /** How long a server may take to answer. */
 const REPLY_TIMEOUT_MS = 3_000;
 
+const CLIENT_NAME = "rollcall doctor";
+
 function settingsOf({ nats, natsLogin, natsTls }: Environment): NatsSettings {
   return checkNatsOptions({ servers: nats, ...natsLogin, tls: natsTls });
 }
@@ -222,7 +228,7 @@ async function readInfo(
 ): Promise<Readonly<Record<string, unknown>>> {
   const server = await probe(address, environment);
   if (server.info !== undefined) return server.info;
-  const connection = await connectTo(server, settingsOf(environment), { name: "rollcall doctor" }, realClock);
+  const connection = await connectTo(server, settingsOf(environment), { name: CLIENT_NAME }, realClock);
   const info = { ...connection.info };
   await waitAtMost(realClock, REPLY_TIMEOUT_MS, connection.close());
   return info;

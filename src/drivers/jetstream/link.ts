@@ -212,7 +212,7 @@ export class JetstreamLink {
       isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
       isHanging: () => session.staleReplies.hasTimedOut(connection.replyTimeMs),
     });
-    const list = this.#servers.listBeside(server.address, settings.clientName);
+    const list = this.#servers.listBeside(server, settings.clientName);
     const site = this.#streamSite;
     const greeting = await connection.checkStream(list, site === "elsewhere", site === "here");
     if (this.#session !== session) return;

@@ -77,20 +77,14 @@ export class ServerFinder {
   }
 
   /** Describes the configured servers other than this one. */
-  listBeside(own: ServerAddress, clientName: string): ServerList {
+  listBeside(own: GreetedServer, clientName: string): ServerList {
     const [nats, clock, { signal }] = [this.#nats, this.#clock, this.#stopped];
     const resolver = { find: (host: string) => this.#resolve(host) };
     const greet = async (address: ServerAddress, timeoutMs: number): Promise<GreetedServer> =>
       isHandshakeFirst(nats.tls)
         ? { address, info: undefined, host: await resolver.find(address.host) }
         : probeServer(address, resolver, { timeoutMs, clock, signal, willRetry: true });
-    return {
-      nats,
-      clock,
-      clientName,
-      greet,
-      others: nats.servers.filter((address) => address !== own),
-    };
+    return { nats, own, clock, clientName, greet };
   }
 
   /** One name may stand for several servers, so each failure puts another of its IP addresses first. */

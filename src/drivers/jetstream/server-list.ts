@@ -1,5 +1,6 @@
 import type { NatsConnection, StreamInfo } from "nats";
 import type { ServerAddress } from "../../clients/nats/address.ts";
+import { readGreeting } from "../../clients/nats/greeting.ts";
 import type { NatsSettings } from "../../clients/nats/options.ts";
 import { CONNECTIONS_SUBJECT, parseJson } from "../../clients/nats/system-messages.ts";
 import type { Clock } from "../../kernel/time/clock.ts";
@@ -14,8 +15,8 @@ import { withTimeout } from "./timeouts.ts";
 
 export interface ServerList {
   readonly nats: NatsSettings;
-  /** All configured addresses except the one that the client is connected to. */
-  readonly others: readonly ServerAddress[];
+  /** The configured server that the client is connected to. */
+  readonly own: GreetedServer;
   readonly clientName: string;
   readonly clock: Clock;
   greet(address: ServerAddress, timeoutMs: number): Promise<GreetedServer>;
@@ -35,11 +36,15 @@ export async function checkServerList(
   plan: StreamSpec,
   stream: StreamInfo | undefined,
 ): Promise<string | undefined> {
+  if (await sharesHostName(client, list)) {
+    return `The NATS servers at ${list.own.address.label} are not one cluster, so a strict name could have two holders. Join the servers with routes, or let the host name lead to only one.`;
+  }
+  const others = list.nats.servers.filter((address) => address !== list.own.address);
   const relations = await Promise.all(
-    list.others.map((address) => relationOf(address, client, list, plan, stream).catch(() => "silent")),
+    others.map((address) => relationOf(address, client, list, plan, stream).catch(() => "silent")),
   );
   const labelsOf = (relation: Relation): string =>
-    list.others.flatMap(({ label }, index) => (relations[index] === relation ? [label] : [])).join(", ");
+    others.flatMap(({ label }, index) => (relations[index] === relation ? [label] : [])).join(", ");
   if (relations.includes("separate")) {
     return `The configured NATS servers are not one cluster, so a strict name could have two holders: ${labelsOf("separate")} and the server in use do not share their JetStream. Join the servers with routes, or list only those of one cluster in NATS_URL or jetstreamLeases({ servers }).`;
   }
@@ -47,6 +52,20 @@ export async function checkServerList(
   if (stream !== undefined || plan.replicas > 1 || relations.includes("linked")) return undefined;
   if (!relations.includes("silent")) return undefined;
   return `Cannot create the stream ${plan.stream} on a single NATS server, because it may already exist on ${labelsOf("silent")}, which does not answer. Start all servers and join them in one cluster, or list only one in NATS_URL or jetstreamLeases({ servers }).`;
+}
+
+/** True if the client's server is in no cluster, and another address of its host name leads to another server with JetStream. */
+async function sharesHostName({ info }: NatsConnection, { clock, own }: ServerList): Promise<boolean> {
+  if (own.info === undefined || info?.cluster !== undefined || own.host.addresses.length < 2) return false;
+  const { signal } = new AbortController();
+  const request = { port: own.address.port, timeoutMs: GREETING_WAIT_MS, clock, signal };
+  const greetings = await Promise.all(own.host.addresses.map((host) => readGreeting({ ...request, host })));
+  return greetings.some(
+    (each) =>
+      each.kind === "greeted" &&
+      each.info["jetstream"] === true &&
+      each.info["server_id"] !== info?.server_id,
+  );
 }
 
 /** Rejects if the server does not answer in time, as one that is down or cut off from its cluster. */

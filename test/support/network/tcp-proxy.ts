@@ -27,11 +27,11 @@ export class TcpProxy implements AsyncDisposable {
     server.on("connection", (near) => this.#accept(near));
   }
 
-  static start(targetPort: number, port = 0): Promise<TcpProxy> {
+  static start(targetPort: number, port = 0, host = "127.0.0.1"): Promise<TcpProxy> {
     const server = createServer();
     return new Promise((resolve, reject) => {
       server.once("error", reject);
-      server.listen({ host: "127.0.0.1", port, exclusive: true }, () => {
+      server.listen({ host, port, exclusive: true }, () => {
         resolve(new TcpProxy(server, { host: "127.0.0.1", port: targetPort }));
       });
     });

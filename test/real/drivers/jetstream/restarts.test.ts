@@ -1,5 +1,5 @@
 import { cp, rm } from "node:fs/promises";
-import { connect } from "nats";
+import { connect, DiscardPolicy } from "nats";
 import { expect, test } from "vitest";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import { SessionClient, VALUE } from "../../../contract/lease/session-client.ts";
@@ -103,4 +103,22 @@ test.concurrent("a node notices that another server of the cluster, which has th
   await before.peer.close();
   await restart(host);
   expect(await isGuarded(await member(options, "after"))).toBe(true);
+});
+
+test.concurrent("the stream and the permissions of 0.9.0 cause no wait, and a restart still does", async () => {
+  const permissions = `publish: { deny: ["$SYS.>"] }`;
+  const config = `authorization { users: [ { user: u, password: p, permissions: { ${permissions} } } ] }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  const admin = await connect({ servers: server.url, user: "u", pass: "p", reconnect: false });
+  const stream = { name: "rollcall-lease-default", subjects: ["rollcall-lease.default.>"] };
+  await (await admin.jetstreamManager()).streams.add({ ...stream, discard: DiscardPolicy.New });
+  await admin.close();
+  const options = { servers: server.url, user: "u", pass: "p", ttlMs: LONG_MS };
+  for (const name of ["first", "second"]) {
+    const client = await member(options, name);
+    expect(await isGuarded(client)).toBe(false);
+    await client.peer.close();
+  }
+  await restart(server);
+  expect(await isGuarded(await member(options, "third"))).toBe(true);
 });

@@ -4,6 +4,7 @@ import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/je
 import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { doctor } from "../../../support/doctor.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { FakeNames } from "../../../support/network/fake-names.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
@@ -81,6 +82,16 @@ test.concurrent("a single server gets no new stream while another address is sil
   const servers = urlsOf([server, frozen]);
   await expectRefused({ servers }, "which does not answer");
   await expectUsable({ servers: server.url });
+  await expectUsable({ servers });
+});
+
+test("a host name must not lead to two single servers", async () => {
+  const [server, other] = [await single(), await single()];
+  const proxy = own(await TcpProxy.start(other.port, server.port, "127.0.0.2"));
+  new FakeNames(["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
+  const servers = `server.test:${server.port}`;
+  await expectRefused({ servers }, NOT_ONE_CLUSTER);
+  proxy.redirect(server.port);
   await expectUsable({ servers });
 });
 

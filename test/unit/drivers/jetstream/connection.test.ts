@@ -1,6 +1,7 @@
 import { setImmediate as settle } from "node:timers/promises";
 import type { StreamInfo } from "nats";
 import { expect, test, vi } from "vitest";
+import type { GreetedServer } from "../../../../src/drivers/jetstream/connect.ts";
 import { JetstreamConnection } from "../../../../src/drivers/jetstream/connection.ts";
 import { checkJetstreamLeases } from "../../../../src/drivers/jetstream/options.ts";
 import { planOf } from "../../../../src/drivers/jetstream/stream.ts";
@@ -56,7 +57,8 @@ async function open(version = "2.11.0") {
     settings,
     handlers,
   ]);
-  const servers = { nats, clock, others: [], clientName: "a", greet: vi.fn() };
+  const own = { address: nats.servers[0] } as GreetedServer;
+  const servers = { nats, clock, own, clientName: "a", greet: vi.fn() };
   const check = await connection.checkStream(servers, false, false);
   await connection.read(info, 0);
   const receive = (message: object) =>

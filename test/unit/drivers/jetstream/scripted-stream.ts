@@ -49,9 +49,9 @@ export class ScriptedStream implements AsyncDisposable {
     vi
       .spyOn(ServerFinder.prototype, "find")
       .mockResolvedValue({ address: { text: "scripted" } } as GreetedServer),
-    vi.spyOn(ServerFinder.prototype, "listBeside").mockImplementation((_own, clientName) => {
+    vi.spyOn(ServerFinder.prototype, "listBeside").mockImplementation((own, clientName) => {
       const { nats } = checkJetstreamLeases({});
-      return { nats, clientName, clock: this.clock, others: [], greet: vi.fn() };
+      return { nats: { ...nats, servers: [] }, own, clientName, clock: this.clock, greet: vi.fn() };
     }),
     vi.spyOn(JetstreamConnection, "open").mockImplementation(async (_server, settings, handlers) => {
       const client = new ScriptedClient(this, settings.clientName);

@@ -1,8 +1,11 @@
 import { EMBEDDED_TTL_MS } from "../api/inside.ts";
 import { type LeaseKind, leasesOf } from "../api/lease-variables.ts";
-import type { LeaseStore } from "../index.ts";
+import type { LeaseStore, StrictHolder, StrictNames } from "../index.ts";
 import type { Environment } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
+
+/** How long a node that hangs can delay the report that a strict name is free. */
+const CONFIRM_MS = 1_000;
 
 /** Returns the kind of lease store for strict names. Undefined means that the host of the embedded bus keeps the leases. */
 export function leaseKindOf({ leases, nats }: Environment): LeaseKind | undefined {
@@ -38,6 +41,30 @@ export async function openLeases(
       cause: error,
     });
   }
+}
+
+/**
+ * Looks up a strict name. An operator's shell often lacks the program's lease variables, so the nodes must confirm that it is free.
+ *
+ * @throws CommandError if a node holds the name on other lease servers
+ */
+export async function lookUpStrict(
+  names: StrictNames,
+  name: string,
+  signal: AbortSignal,
+): Promise<StrictHolder | undefined> {
+  const reported = async () =>
+    (await names.list({ prefix: name }, { signal, timeoutMs: CONFIRM_MS })).holders.get(name);
+  const found = await names.lookup(name, { signal });
+  const before = found === undefined ? await reported() : undefined;
+  if (before === undefined) return found;
+  // The same servers must show a lease that is held both before and after a lookup.
+  const holder = await names.lookup(name, { signal });
+  if (holder !== undefined || (await reported())?.token !== before.token) return holder;
+  throw new CommandError(
+    EXIT.usage,
+    `${before.pid} holds the name ${JSON.stringify(name)} on other lease servers. Set ROLLCALL_LEASES, REDIS_URLS and ROLLCALL_LEASE_NAMESPACE as for that node.`,
+  );
 }
 
 /** The stores' default TTLs, used if the environment sets none. */

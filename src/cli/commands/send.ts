@@ -10,6 +10,7 @@ import {
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
+import { lookUpStrict } from "../leases.ts";
 import {
   callMethod,
   isForMethod,
@@ -50,7 +51,9 @@ export const addSend: AddCommand = (program, done) => {
           await callMethod(node, flags, name, message, flags.service === true ? asOneWay(options) : options);
           return EXIT.ok;
         }
-        const holder = strict ? await scope.strictNames.lookup(name, { signal }) : scope.names.whereis(name);
+        const holder = strict
+          ? await lookUpStrict(scope.strictNames, name, signal)
+          : scope.names.whereis(name);
         if (holder === undefined) {
           output.notice(
             `No process holds the name ${JSON.stringify(name)}.${await serviceHint(node, name, strict)}`,

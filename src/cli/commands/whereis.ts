@@ -8,6 +8,7 @@ import {
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { formatValue } from "../format-values.ts";
+import { lookUpStrict } from "../leases.ts";
 
 interface Flags extends CommonFlags {
   readonly strict?: boolean;
@@ -24,7 +25,7 @@ export const addWhereis: AddCommand = (program, done) => {
       const isStrict = flags.strict === true;
       const work = runInCluster(flags, { needsLeases: isStrict }, async ({ json, output, scope, signal }) => {
         const { names, strictNames } = scope;
-        const found = isStrict ? await strictNames.lookup(name, { signal }) : names.whereis(name);
+        const found = isStrict ? await lookUpStrict(strictNames, name, signal) : names.whereis(name);
         if (json) output.document(found ?? null);
         else if (found === undefined) output.notice(`No process holds the name ${JSON.stringify(name)}.`);
         else output.line(formatHolder(found));

@@ -1,6 +1,7 @@
 import { connect } from "nats";
 import { expect, test } from "vitest";
 import { embeddedBus, startNode } from "../../../src/index.ts";
+import { memoryLeases } from "../../../src/testing.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
@@ -31,6 +32,20 @@ test("`names --strict` lists the holders of strict names by scope and prefix", a
     items: [{ name: "lock:2", pid, node: node.id, meta: 8 }],
     unanswered: [],
   });
+});
+
+test("`whereis --strict` refuses to call a name free that is held on other lease servers", async () => {
+  const port = await freePort();
+  await using node = await startNode({
+    cluster: "other",
+    bus: embeddedBus({ port }),
+    leases: memoryLeases(),
+  });
+  await node.strictNames.register("job", node.spawn());
+  const variables = { ROLLCALL_BUS_PORT: String(port), ROLLCALL_CLUSTER: "other" };
+  const whereis = (name: string) => rollcallInProcess(["whereis", name, "--strict"], variables);
+  expect(await whereis("job")).toMatchObject({ code: 2, stderr: expect.stringContaining("REDIS_URLS") });
+  expect(await whereis("jo")).toMatchObject({ code: 3 });
 });
 
 test("`names --strict` does not create the stream of JetStream leases", async () => {

@@ -175,7 +175,7 @@ export function refusedFor(error: string): Refused {
   if (error.startsWith("NOPERM") || /unknown command/i.test(error)) {
     return refused(
       `The server does not allow a command that nodes need: ${error}`,
-      "docs/redis.md lists all that they need",
+      "docs/redis.md lists all that they need. Their keys contain the namespace, which is the cluster's name unless you set ROLLCALL_LEASE_NAMESPACE",
     );
   }
   return refused(`The server answered with an error: ${error}`, "Check its log");

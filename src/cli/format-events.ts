@@ -52,6 +52,8 @@ export function formatNodeEvent(event: NodeEvent): readonly string[] {
       return [`+ node ${formatNode(event.node)}`];
     case "suspect":
       return [`~ node ${formatNode(event.node)}`];
+    case "gap":
+      return [`! node ${event.node.id}  (its messages may have been lost)`];
     case "down":
       return [`- node ${event.node.id}  (${formatReason(event.reason)})`];
   }

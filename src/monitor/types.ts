@@ -10,10 +10,13 @@ export interface NodeView {
   readonly scopes: readonly string[];
 }
 
-/** An event for a watcher of nodes. `suspect` is followed by `up` if the node responds, or by `down`. */
+/**
+ * An event for a watcher of nodes. `suspect` is followed by `up` if the node responds, or by `down`. `gap` says that messages
+ * from the node may have been lost. A `resync` replaces unread events, so it counts as a `gap` too.
+ */
 export type NodeEvent =
   | { readonly kind: "state" | "resync"; readonly nodes: readonly NodeView[] }
-  | { readonly kind: "up" | "suspect"; readonly node: NodeView }
+  | { readonly kind: "up" | "suspect" | "gap"; readonly node: NodeView }
   | { readonly kind: "down"; readonly node: NodeView; readonly reason: ExitReason };
 
 /** The notification that a monitor delivers, once, when its target ends. */

@@ -124,6 +124,14 @@ export class OutgoingFrame {
     return copy;
   }
 
+  /** Returns a copy of a sent frame's user messages, with their sequence number. */
+  copyForResend(route: Route): OutgoingFrame {
+    const copy = this.copyFor(route);
+    copy.sequence = this.sequence;
+    copy.dropState();
+    return copy;
+  }
+
   /**
    * Splits this frame into frames whose segments take at most `maxBytes` bytes per frame.
    *

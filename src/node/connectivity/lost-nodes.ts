@@ -34,6 +34,11 @@ export class LostNodes {
     return { atMs: lost.atMs, nodes: together.length };
   }
 
+  /** True if this node has declared the peer down, and the peer has not returned since. */
+  isAway(node: NodeId): boolean {
+    return this.#lost.get(node)?.returnedAtMs === Number.NEGATIVE_INFINITY;
+  }
+
   record(event: NodeEvent): void {
     const lost = event.kind === "up" ? this.#lost.get(event.node.id) : undefined;
     if (lost !== undefined) lost.returnedAtMs = monotonicNow(this.#clock);

@@ -5,15 +5,20 @@ import type { Shell } from "../shell.ts";
 
 const DROPPED_HINT = " Messages that waited for a name to move were dropped. The log has the name.";
 
-/** Waits until the bus has accepted everything sent so far, across any number of reconnects. */
+/** Waits until the receivers' nodes have everything sent so far, across any number of reconnects. */
 export class FlushedWait extends Wait<void> {
   readonly #shell: Shell;
+  readonly #isOnlyBus: boolean;
   #cancelRetry: (() => void) | undefined;
 
-  /** @param held resolves when the messages that wait for a holder have reached the outbox */
-  constructor(shell: Shell, options: WaitOptions, held: Promise<unknown> | undefined) {
+  /**
+   * @param held resolves when the messages that wait for a holder have reached the outbox
+   * @param isOnlyBus true to wait only until the bus has them, as a check of the bus does
+   */
+  constructor(shell: Shell, options: WaitOptions, held: Promise<unknown> | undefined, isOnlyBus = false) {
     super(shell.parts.core.waits, options);
     this.#shell = shell;
+    this.#isOnlyBus = isOnlyBus;
     if (held === undefined) this.#attempt();
     else void held.then(() => this.settled || this.#attempt());
   }
@@ -25,7 +30,7 @@ export class FlushedWait extends Wait<void> {
   readonly #attempt = (): void => {
     const { outbox } = this.#shell.parts.core;
     const { epoch } = this.#shell.connection;
-    outbox.confirm().then(
+    (this.#isOnlyBus ? outbox.confirm() : outbox.confirmReceipt()).then(
       () => this.resolve(),
       () => {
         if (this.settled) return;

@@ -296,6 +296,7 @@ export class NodesTable extends Table<NodeView> {
       return;
     }
     const { kind, node } = event;
+    if (kind === "gap") return;
     if (kind === "down") this.byKey.delete(node.id);
     else this.put(node.id, node);
     const data =

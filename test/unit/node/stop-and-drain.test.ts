@@ -9,7 +9,7 @@ import { ProcessClock } from "../../../src/testing/process-clock.ts";
 import { Shells } from "../../support/clusters/shells.ts";
 
 describe("stopping a node", () => {
-  test("calls to a node that stopped while the caller was paused report whether they may have run", async () => {
+  test("a call to a node that stopped while the caller was paused reports that it has not run", async () => {
     const shells = new Shells("stalled caller");
     const clock = new ProcessClock(shells.clock, () => 0);
     const caller = await shells.start("caller", {}, clock);
@@ -18,10 +18,7 @@ describe("stopping a node", () => {
     const { pid } = callee.spawn((message) => handled.push(message));
     const call = (message: string) =>
       caller.call(pid, message, { timeoutMs: 60_000 }).catch((error) => error);
-    const heal = shells.network.deafen("callee", "caller");
-    const replyLost = call("before");
-    await shells.run(100);
-    heal();
+    await shells.until(call("before"));
     clock.pause();
     shells.network.pause("caller");
     await shells.until(callee.drain());
@@ -31,10 +28,7 @@ describe("stopping a node", () => {
       shells.network.resume("caller");
     });
     await shells.run(0);
-    expect(await shells.until(Promise.all([replyLost, neverArrived]))).toMatchObject([
-      { name: "NodeDownError", outcome: "unknown" },
-      { name: "NodeDownError", outcome: "none" },
-    ]);
+    expect(await shells.until(neverArrived)).toMatchObject({ name: "NodeDownError", outcome: "none" });
     expect(handled).toEqual(["before"]);
   });
 

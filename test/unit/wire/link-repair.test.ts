@@ -101,13 +101,13 @@ test("acknowledgements of broadcasts cost no frames", () =>
         node.spawn(() => undefined),
       );
     await sim.sleep(5_000);
-    const before = b.stats().bus.framesSent;
+    const before = b.stats().frames.sent;
     for (const number of upTo(100)) {
       a.groups.publish("all", number);
       await sim.sleep(100);
     }
     // About one heartbeat a second.
-    expect(b.stats().bus.framesSent - before).toBeLessThan(15);
+    expect(b.stats().frames.sent - before).toBeLessThan(15);
   }));
 
 test("a node that was declared down gets gap before later messages, and after the last lost one", () =>

@@ -8,6 +8,9 @@ type Simulation = Parameters<Parameters<typeof simulate>[0]["workload"]>[0];
 
 const ENDLESS = { timeoutMs: Number.POSITIVE_INFINITY };
 
+/** A disconnect of this length gets a node declared down. Its peers then drop what they kept for it. */
+const DOWN_MS = 2_000;
+
 const withPair = async (
   run: (sim: Simulation, caller: ClusterNode, callee: ClusterNode) => Promise<void>,
 ) => {
@@ -25,17 +28,9 @@ async function cut(sim: Simulation, node: ClusterNode, cutMs: number): Promise<v
   sim.reconnect(node);
 }
 
-test("a call fails when its callee has missed the request", () =>
-  withPair(async (sim, caller, callee) => {
-    const { pid } = callee.spawn(() => 1);
-    sim.disconnect(callee);
-    const call = caller.call(pid, 0, ENDLESS).catch((error: unknown) => error);
-    await sim.sleep(300);
-    sim.reconnect(callee);
-    expect(await call).toMatchObject({ code: "TIMEOUT", outcome: "unknown" });
-  }));
+describe("after a disconnect in which the caller was declared down", () => {
+  const cutMs = DOWN_MS;
 
-describe.each([300, 2_000])("after a disconnect of %i ms", (cutMs) => {
   test("only the call whose reply was lost fails", () =>
     withPair(async (sim, caller, callee) => {
       const { pid } = callee.spawn((ms) => sim.sleep(ms as number).then(() => ms));
@@ -139,14 +134,14 @@ test("a deletion whose reply was lost does not delete a later change", () =>
       .states(Counter)
       .delete("a")
       .catch((error: unknown) => error);
-    await sim.sleep(200);
+    await sim.sleep(DOWN_MS);
     expect(await counter.add(50)).toBe(50);
     sim.reconnect(caller);
     expect(await deleted).toBeInstanceOf(TimeoutError);
     expect(await counter.add(0)).toBe(50);
   }));
 
-test("a stream whose opening was lost fails with a timeout, and never runs", () =>
+test("a stream opens although its instance is briefly disconnected", () =>
   withPair(async (sim, caller, callee) => {
     const Numbers = defineService("numbers", {
       streams: {
@@ -166,7 +161,7 @@ test("a stream whose opening was lost fails with a timeout, and never runs", () 
     const first = read().catch((error: unknown) => error);
     await sim.sleep(300);
     sim.reconnect(callee);
-    expect(await first).toMatchObject({ code: "TIMEOUT", outcome: "none" });
+    expect(await first).toBe(1);
   }));
 
 test.each(["the call", "another call", "states.delete"])(
@@ -191,7 +186,7 @@ test.each(["the call", "another call", "states.delete"])(
       await sim.settle();
       const order = caller.object(Cart, "a", { id: "order" });
       const lost = order.checkout().catch((error: unknown) => error);
-      await sim.sleep(100);
+      await sim.sleep(DOWN_MS);
       if (by === "another call") await cart.clear();
       if (by === "states.delete") await callee.states(Cart).delete("a");
       await cart.add();
@@ -209,50 +204,6 @@ describe("without a reconnect", () => {
     await sim.sleep(lossMs);
     sim.heal();
   }
-
-  test.each(["request", "reply"])("only the call whose %s was lost fails", (lost) =>
-    withPair(async (sim, caller, callee) => {
-      const { pid } = callee.spawn((ms) => sim.sleep(ms as number).then(() => ms));
-      const [from, to] = lost === "request" ? [caller, callee] : [callee, caller];
-      const loss = lose(sim, from, to, 200);
-      const dropped = caller.call(pid, 1, { timeoutMs: 60_000 }).catch((error: unknown) => error);
-      await loss;
-      const runningAndQueued = [20_000, 1].map((ms) => caller.call(pid, ms, ENDLESS));
-      expect(await Promise.race([dropped, sim.sleep(15_000)])).toMatchObject({
-        code: "TIMEOUT",
-        outcome: "unknown",
-      });
-      expect(await Promise.all(runningAndQueued)).toEqual([20_000, 1]);
-    }),
-  );
-
-  // Together, the second losses cover the time of the first check.
-  test.each([2_500, 4_000, 5_500])("a second loss after %i ms only delays the failure", async (afterMs) => {
-    for (const lost of ["question", "answer"])
-      await withPair(async (sim, caller, callee) => {
-        const { pid } = callee.spawn(() => 1);
-        const loss = lose(sim, caller, callee, 200);
-        const call = caller.call(pid, 0, ENDLESS).catch((error: unknown) => error);
-        await loss;
-        await sim.sleep(afterMs);
-        await (lost === "question" ? lose(sim, caller, callee, 1_500) : lose(sim, callee, caller, 1_500));
-        expect(await Promise.race([call, sim.sleep(8_000)])).toBeInstanceOf(TimeoutError);
-      });
-  });
-
-  test("a service frees the places of lost calls", () =>
-    withPair(async (sim, caller, callee) => {
-      const Pool = defineService("pool", { calls: { write: () => "done" } });
-      callee.serve(Pool, { concurrency: 1 });
-      await sim.settle();
-      const pool = caller.service(Pool, ENDLESS);
-      void lose(sim, caller, callee, 200);
-      const results = Promise.allSettled([pool.write(), pool.write()]);
-      expect(await Promise.race([results, sim.sleep(15_000)])).toMatchObject([
-        { reason: { code: "TIMEOUT", outcome: "unknown" } },
-        { value: "done" },
-      ]);
-    }));
 
   test.each([200, 5_000])("a cancellation reaches the handler after a loss of %i ms", (lossMs) =>
     withPair(async (sim, caller, callee) => {

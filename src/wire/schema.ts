@@ -124,6 +124,11 @@ export function optional<T>(inner: Field<T>): Field<T | undefined> {
   };
 }
 
+/** An optional field that takes no byte at the end of a message. */
+export function trailing<T>(inner: Field<T>): Field<T | undefined> {
+  return { read: optional(inner).read, write: (held) => (held === undefined ? OMITTED : inner.write(held)) };
+}
+
 /** @param max the maximum length. It also applies to the writer, which must split longer lists. */
 export function list<T>(inner: Field<T>, max: number): Field<readonly T[]> {
   return {

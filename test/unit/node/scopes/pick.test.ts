@@ -85,21 +85,34 @@ describe("picking a group member", () => {
     for (const { mock } of spies) expect(mock.calls.length / (4 * workers.length)).toBeLessThan(3);
   });
 
+  test("round robin is fair over more groups than it remembers", { tags: "slow" }, async () => {
+    const { a } = await start();
+    const workers = [a.spawn().pid, a.spawn().pid, a.spawn().pid];
+    const groups = Array.from({ length: 10_500 }, (_, index) => `tenant:${index}`);
+    for (const group of groups) a.groups.join(group, workers);
+    const picked = [...groups, ...groups].map((group) => a.groups.pick(group, "roundRobin")?.pid);
+    for (const worker of workers)
+      expect(picked.filter((pid) => pid === worker).length).toBeGreaterThan(6_500);
+  });
+
   test("round robin follows the member list while a large group changes", { tags: "slow" }, async () => {
     const { a, b, c, shells } = await start();
     const workers = [a, b, c].flatMap((node) =>
       Array.from({ length: 40 }, () => ({ node, pid: node.spawn().pid })),
     );
+    // Picks before any join, so that the first position is not random.
+    b.groups.pick("crowd", "roundRobin");
+    for (const node of [a, b, c]) node.groups.join("crowd", node.spawn());
     for (let turn = 0; turn < 1_500; turn += 1) {
       const { node, pid } = workers[(turn * 37) % workers.length] ?? expect.fail();
-      if (turn % 7 < 4) node.groups.join("workers", pid, { meta: turn });
-      else node.groups.leave("workers", [pid, pid, pid, pid]);
+      if (turn % 7 < 4) node.groups.join("crowd", pid, { meta: turn });
+      else node.groups.leave("crowd", [pid, pid, pid, pid]);
       if (turn % 10 === 0) await shells.run(5);
-      const members = b.groups.members("workers");
-      expect(b.groups.pick("workers", "roundRobin")).toEqual(members[turn % members.length]);
-      expect(b.groups.pick("workers")?.node).toBe(b.id);
+      const members = b.groups.members("crowd");
+      expect(b.groups.pick("crowd", "roundRobin")).toEqual(members[(turn + 1) % members.length]);
+      expect(b.groups.pick("crowd")?.node).toBe(b.id);
     }
-    expect(b.groups.count("workers")).toBeGreaterThan(50);
+    expect(b.groups.count("crowd")).toBeGreaterThan(50);
   });
 
   test.each(["a", "b", "c"] as const)(

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { startService } from "../src/http.ts";
-import { type ClusterNode, embeddedBus, keepNewest, startNode } from "../src/index.ts";
+import { type ClusterNode, embeddedBus, startNode } from "../src/index.ts";
 import { memoryLeases } from "../src/testing.ts";
 import { openBrowser } from "../test/support/browser/chromium.ts";
 import { freePort } from "../test/support/network/free-port.ts";
@@ -23,7 +23,7 @@ async function start(name: string) {
 
 async function connectDevice(node: ClusterNode, id: string, site: string): Promise<void> {
   const device = node.spawn(() => "ok");
-  await node.names.reregister(`device:${id}`, device, { meta: { site }, resolve: keepNewest });
+  await node.names.reregister(`device:${id}`, device, { meta: { site } });
   for (const group of ["devices", `site:${site}`]) node.groups.join(group, device);
 }
 

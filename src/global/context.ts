@@ -26,8 +26,10 @@ export type NameEffect =
       readonly kind: "resolve";
       readonly clash: string;
       readonly resolver: number;
-      /** The typed name whose resolver runs instead of `resolver`, if this node has one for it. */
+      /** The key of a resolver that runs instead of `resolver`, if this node has it. */
       readonly definition?: string | undefined;
+      /** True if a `reregister` replaces a contender, unless the program has chosen a resolver. */
+      readonly hasTakeover: boolean;
       readonly details: Clash;
     }
   | { readonly kind: "resolverTimedOut"; readonly scope: string; readonly name: string }

@@ -19,7 +19,13 @@ import { RemoteCommands } from "./commands/remote-commands.ts";
 import type { Task } from "./commands/task.ts";
 import type { NameContext, NameCounts, ReadableNameTable } from "./context.ts";
 import type { NameMessage } from "./messages.ts";
-import { type HolderChange, type NameEntry, sameRegistration, toRegistration } from "./table/name-entry.ts";
+import {
+  type HolderChange,
+  type NameEntry,
+  pidOf,
+  sameRegistration,
+  toRegistration,
+} from "./table/name-entry.ts";
 import type { NameEnd, NameOperation, NamePut, SettledClash } from "./table/name-ops.ts";
 import { NameTable, type NameTablePort } from "./table/name-table.ts";
 import type { NameEvent } from "./types.ts";
@@ -95,13 +101,7 @@ export class NameMachine {
     this.#owner = new Owner(
       context,
       this.#claimer,
-      (to, { name, meta, owner, id }, done, definition) =>
-        this.#remoteCommands.request(
-          nodeOfPid(to),
-          { kind: "adopt", name, pid: to, meta, from: { owner, id }, definition },
-          context.nowMs,
-          done,
-        ),
+      (adopt, done) => this.#remoteCommands.request(nodeOfPid(adopt.pid), adopt, context.nowMs, done),
       namesHere,
     );
     this.#remoteCommands = new RemoteCommands(context, this.membership, this.#owner, budgets.served);
@@ -466,13 +466,18 @@ export class NameMachine {
       return;
     }
     if (this.#purge !== undefined) this.#purge.batch = undefined;
-    if (before !== undefined && after !== undefined && sameRegistration(before, after)) {
+    if (before !== undefined && after !== undefined && staysWithHolder(before, after)) {
       if (!before.meta.equals(after.meta)) this.#event(name, heldEvent, after, "updated");
       return;
     }
     if (before !== undefined) this.#event(name, unregisteredEvent, before, end);
     if (after !== undefined) this.#event(name, heldEvent, after, "registered");
   };
+}
+
+/** A holder that calls `reregister` gets a new registration, which watchers see as the same one. */
+function staysWithHolder(before: NameEntry, after: NameEntry): boolean {
+  return sameRegistration(before, after) || (after.takeover !== undefined && pidOf(before) === pidOf(after));
 }
 
 function heldEvent(entry: NameEntry, kind: "registered" | "updated"): NameEvent {

@@ -36,12 +36,13 @@ export function readFrequent(wire: readonly unknown[]): NamePut | MemberPut | un
     successor: name.successor.read(wire[10]),
     ended: name.ended.read(wire[11]),
     was: name.was.read(wire[12]),
+    takeover: name.takeover.read(wire[13]),
   };
 }
 
 export function writeFrequent(put: NamePut | MemberPut): unknown {
   if (put.kind === "memberPut") return [MEMBER_PUT, put.group, put.serial, put.meta.bytes, put.joins];
-  return [
+  const wire = [
     NAME_PUT,
     put.name,
     put.id,
@@ -56,6 +57,8 @@ export function writeFrequent(put: NamePut | MemberPut): unknown {
     name.ended.write(put.ended),
     put.was,
   ];
+  if (put.takeover !== undefined) wire.push(name.takeover.write(put.takeover));
+  return wire;
 }
 
 /** Decodes a `claim` or `granted` message. Returns undefined for other messages. @throws MalformedError */
@@ -67,6 +70,7 @@ export function readClaimMessage(wire: readonly unknown[]): ClaimMessage | undef
       claim: granted.claim.read(wire[2]),
       name: granted.name.read(wire[3]),
       current: granted.current.read(wire[4]),
+      taker: granted.taker.read(wire[5]),
     };
   }
   if (wire[0] !== CLAIM) return undefined;
@@ -83,7 +87,7 @@ export function readClaimMessage(wire: readonly unknown[]): ClaimMessage | undef
 
 export function writeClaimMessage(tagged: { readonly kind: string }): readonly unknown[] | undefined {
   const message = tagged as ClaimMessage;
-  if (message.kind === "granted")
+  if (message.kind === "granted" && message.taker === undefined)
     return [GRANTED, message.scope, message.claim, message.name, granted.current.write(message.current)];
   if (message.kind !== "claim") return undefined;
   const { scope, takeover, expect, seen } = message;

@@ -1,6 +1,19 @@
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { Stamp } from "../kernel/time/hybrid-logical-clock.ts";
 
+/** A resolver is a function, and cannot be sent. In a transfer, the new holder's node finds its own copy by a key. */
+export interface ResolverKeys {
+  /**
+   * Returns the key for a name's resolver, or undefined if that is the scope's.
+   *
+   * @param held the key with which the name came to this node, if `resolver` is 0
+   * @param preferred a key to return if it stands for that resolver
+   */
+  keyOf(scope: string, resolver: number, held?: string, preferred?: string): string | undefined;
+  /** True if this node has a resolver for the key, or the process waits for the name with one. */
+  has(scope: string, key: string, name: string, pid: Pid): boolean;
+}
+
 /** Node-level queries for the state machines inside a node. Created once by `NodeMachine` and shared. */
 export interface NodeContext {
   readonly self: NodeId;
@@ -17,4 +30,5 @@ export interface NodeContext {
   isStarting(): boolean;
   busConnected(): boolean;
   nextStamp(): Stamp;
+  readonly resolvers?: ResolverKeys | undefined;
 }

@@ -3,7 +3,7 @@ import { launch } from "../api/launch.ts";
 import type { Logger } from "../kernel/logging/logger.ts";
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
-import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
+import { defaultResolver, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { MAX_FRAME_BYTES } from "../wire/frame.ts";
 import { flushMicrotasks, repeatInImmediates } from "./flush-microtasks.ts";
@@ -99,7 +99,7 @@ export class SimulatedCluster {
     this.#incarnations += 1;
     const random = this.random.fork(`incarnation:${name}:${this.#incarnations}`);
     const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
-    const resolver = options.resolve ?? keepOldest;
+    const resolver = options.resolve ?? defaultResolver;
     const resolve = Object.assign(this.#loggingResolver(name, resolver), { [WRAPPED]: resolver });
     const settings = parseOptions({
       logger: this.loggerOf(name),

@@ -8,6 +8,7 @@ import { LogWaiters } from "../log-waiters.ts";
 import type { ClaimMessage } from "../messages.ts";
 import { type EntryRef, pidOf, sameRegistration } from "../table/name-entry.ts";
 import type { Superseded } from "../table/name-ops.ts";
+import { latestTaker } from "../table/takeover.ts";
 
 /** A node's request for permission to register a name. */
 export interface Claim {
@@ -340,7 +341,8 @@ export class Arbiter {
     queue.awaitedLog = undefined;
     const { table } = this.#context;
     const current: Superseded[] = [];
-    for (const { owner, id } of table.visible(claim.name)) current.push({ owner, id, how: "takenOver" });
+    const visible = table.visible(claim.name);
+    for (const { owner, id } of visible) current.push({ owner, id, how: "takenOver" });
     for (const superseded of table.supersededFor(claim.name)) current.push(superseded);
     for (const { owner, id } of table.recentEndsFor(claim.name)) {
       if (owner !== claim.from) current.push({ owner, id, how: "ended" });
@@ -351,6 +353,7 @@ export class Arbiter {
       claim: claim.claim,
       name: claim.name,
       current,
+      taker: latestTaker(visible),
     });
   }
 

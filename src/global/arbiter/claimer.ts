@@ -9,13 +9,19 @@ import { CLAIMS_PER_TIMEOUT, MAX_UNKNOWN_HOLDERS } from "../limits.ts";
 import type { ClaimMessage } from "../messages.ts";
 import { type EntryRef, pidOf } from "../table/name-entry.ts";
 import type { Superseded } from "../table/name-ops.ts";
+import type { Taker } from "../table/takeover.ts";
 import type { Arbiter } from "./arbiter.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 
 /** How a claim ended. */
 export type ClaimResult =
   /** The registration may be written now. `current` lists the registrations that the arbiters saw, and those they superseded. */
-  | { readonly kind: "granted"; readonly claim: number; readonly current: readonly Superseded[] }
+  | {
+      readonly kind: "granted";
+      readonly claim: number;
+      readonly current: readonly Superseded[];
+      readonly taker?: Taker | undefined;
+    }
   | { readonly kind: "refused"; readonly holder: Pid | undefined };
 
 /** A claim that has not yet been granted or refused. */
@@ -34,6 +40,7 @@ export interface OpenClaim<T> extends Resendable {
   /** Number of arbiters that have granted, which is also the index of the arbiter being asked. */
   grantCount: number;
   current: readonly Superseded[];
+  taker: Taker | undefined;
   /** Arbiters that did not answer in time. */
   skipped: ReadonlySet<NodeId>;
   /** When the current arbiter last replied about this claim. */
@@ -112,6 +119,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       arbiters: EMPTY,
       grantCount: 0,
       current: EMPTY,
+      taker: undefined,
       skipped: this.#timedOutSince(subject.sinceMs),
       sentAtMs: nowMs,
       retries: 0,
@@ -165,6 +173,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       case "granted":
         open.grantCount += 1;
         open.current = open.current.length === 0 ? message.current : [...open.current, ...message.current];
+        open.taker = message.taker ?? open.taker;
         // An active arbiter knows every name that was granted without it, so the remaining arbiters need not be asked.
         if (this.#membership.isActive(from)) this.#complete(open, nowMs);
         else this.#askNext(open, nowMs);
@@ -264,6 +273,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     open.view = this.#membership.view;
     open.grantCount = 0;
     open.current = EMPTY;
+    open.taker = undefined;
     if (!open.takeover && this.hasUnknownHolder(open.name, nowMs)) {
       open.arbiters = [];
       return;
@@ -287,7 +297,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
 
   #complete(open: OpenClaim<T>, nowMs: number): void {
     this.#open.delete(open.claim);
-    const end: ClaimResult = { kind: "granted", claim: open.claim, current: open.current };
+    const end: ClaimResult = { kind: "granted", claim: open.claim, current: open.current, taker: open.taker };
     if (!this.#onEnded(open.subject, end)) this.#releaseGrants(open, nowMs);
   }
 

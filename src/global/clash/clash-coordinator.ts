@@ -14,6 +14,7 @@ import {
   toContender,
 } from "../table/name-entry.ts";
 import type { SettledClash } from "../table/name-ops.ts";
+import { replacedContenders } from "../table/takeover.ts";
 import { ClashQueue } from "./clash-queue.ts";
 
 /** Result of the user's resolver. The runtime has validated its shape; the coordinator checks that the winner is a contender. */
@@ -26,6 +27,8 @@ export type ResolverOutcome =
       readonly losers: "exit" | "notify";
     }
   | { readonly kind: "none"; readonly notify: boolean }
+  /** The program has chosen no resolver, so a `reregister` replaces the earlier contenders. The oldest of the rest wins. */
+  | { readonly kind: "default" }
   /** The resolver threw or returned an invalid verdict. The coordinator detects timeouts itself. */
   | { readonly kind: "failed" };
 
@@ -66,6 +69,7 @@ interface Verdict {
   readonly winner: NameEntry;
   readonly meta: Value | undefined;
   readonly losers: "exit" | "notify";
+  readonly takenOver?: readonly EntryRef[];
 }
 
 /**
@@ -341,6 +345,7 @@ export class ClashCoordinator {
       clash: decision.clash,
       resolver: this.#owner.resolverOf(decision.name) || this.#scopeResolver(),
       definition: this.#owner.definitionOf(decision.name),
+      hasTakeover: replacedContenders(visible).length > 0,
       details: { name: decision.name, scope: this.#context.log.scope, contenders },
     });
   }
@@ -356,14 +361,15 @@ export class ClashCoordinator {
       this.#commitKeepNone(decision, outcome.notify, nowMs);
       return;
     }
-    if (winner === undefined) this.#context.counts.resolverFailures += 1;
-    const [oldest] = [...decision.contenders].sort(byAge);
+    if (winner === undefined && outcome.kind !== "default") this.#context.counts.resolverFailures += 1;
+    const takenOver = outcome.kind === "default" ? replacedContenders(decision.contenders) : [];
+    const [oldest, rival] = decision.contenders.filter((entry) => !takenOver.includes(entry)).sort(byAge);
     const survivor = winner ?? oldest;
     if (survivor === undefined) return;
     decision.verdict =
       outcome.kind === "keep" && winner !== undefined
         ? { winner: survivor, meta: outcome.meta, losers: outcome.losers }
-        : { winner: survivor, meta: undefined, losers: "exit" };
+        : { winner: survivor, meta: undefined, losers: rival === undefined ? "notify" : "exit", takenOver };
     decision.phase = "pinning";
     restartRetries(decision, nowMs);
     if (this.#context.table.visible(name).some((entry) => sameRegistration(entry, survivor)))
@@ -402,6 +408,7 @@ export class ClashCoordinator {
       meta: verdict.meta,
       contenders: this.#toSettledClash(decision, verdict).contenders,
       inherited: inherited.length === 0 ? undefined : inherited,
+      takenOver: verdict.takenOver?.length ? verdict.takenOver : undefined,
     });
   }
 

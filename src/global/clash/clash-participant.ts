@@ -2,7 +2,7 @@ import type { NodeId } from "../../kernel/ids.ts";
 import type { Owner } from "../commands/owner.ts";
 import type { NameContext } from "../context.ts";
 import type { ClashMessage } from "../messages.ts";
-import type { EntryRef } from "../table/name-entry.ts";
+import { type EntryRef, sameRegistration } from "../table/name-entry.ts";
 import { MAX_CONTENDERS } from "../table/name-ops.ts";
 
 type Pin = Extract<ClashMessage, { kind: "pin" }>;
@@ -108,10 +108,11 @@ export class ClashParticipant {
       const winner = message.contenders.find(
         (contender) => contender.pid.startsWith(`${entry.owner}/`) && contender.stamp === entry.stamp,
       );
+      const how = message.how.kind === "exit" ? "clashExit" : "clashNotify";
+      const isReplaced = (loser: EntryRef) => message.takenOver?.some((ref) => sameRegistration(ref, loser));
       this.#owner.commitWinner(
         entry,
-        message.losers,
-        message.how.kind === "exit" ? "clashExit" : "clashNotify",
+        message.losers.map((loser) => ({ ...loser, how: isReplaced(loser) ? "takenOver" : how })),
         message.meta,
         {
           contenders: message.contenders,

@@ -3,6 +3,8 @@ import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { OpenClaim } from "../arbiter/claimer.ts";
 import type { Command, Outcome } from "../messages.ts";
 
+export type CommandOf<Kind extends Command["kind"]> = Extract<Command, { kind: Kind }>;
+
 /** A running or queued name command. Commands for the same name run one at a time. */
 export interface Task extends Linked<Task> {
   readonly command: Command;

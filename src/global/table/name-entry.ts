@@ -9,13 +9,13 @@ import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { packStamp, type Stamp, unpackStamp } from "../../kernel/time/hybrid-logical-clock.ts";
 import { exposeMeta, type Value } from "../../kernel/values/value.ts";
 import type { Contender, Registration } from "../../resolve/types.ts";
-import type { NameEnd, NamePut, Successor, Superseded } from "./name-ops.ts";
+import type { NameEnd, NamePut, Successor, Superseded, Takeover } from "./name-ops.ts";
 
 /** The fields of an operation that its entry keeps. */
 type EntryContent = Pick<
   NamePut,
   "name" | "id" | "serial" | "meta" | "stamp" | "claim" | "supersedes" | "was"
->;
+> & { readonly takeover?: Takeover | undefined };
 
 /**
  * One node's entry for one name, as replicated on every node. Its content is immutable: a write replaces the entry. There may be
@@ -51,9 +51,11 @@ export class NameEntry {
   }
 
   static of(owner: NodeId, sequence: number, content: EntryContent, provisional = false): NameEntry {
-    const { id, supersedes, was } = content;
-    return (id === 0 || id === sequence) && supersedes.length === 0 && was === 0 && !provisional
-      ? new NameEntry(owner, sequence, content)
+    const { id, stamp, supersedes, takeover, was } = content;
+    const isNew = (id === 0 || id === sequence) && supersedes.length === 0 && was === 0 && !provisional;
+    if (isNew && takeover === undefined) return new NameEntry(owner, sequence, content);
+    return isNew && takeover?.caller === owner && takeover.stamp === stamp
+      ? new TakenEntry(owner, sequence, content)
       : new EntryWithHistory(owner, sequence, content, provisional);
   }
 
@@ -75,6 +77,10 @@ export class NameEntry {
     return 0;
   }
 
+  get takeover(): Takeover | undefined {
+    return undefined;
+  }
+
   /** True if the previous holder announced this entry and the new owner's own log entry has not arrived yet. */
   get provisional(): boolean {
     return false;
@@ -82,7 +88,7 @@ export class NameEntry {
 
   /** The operation that recreates this entry, for snapshots. It omits the clash verdict, which `OwnVerdicts` keeps. */
   get operation(): NamePut {
-    const { name, id, serial, meta, stamp, claim, supersedes, was } = this;
+    const { name, id, serial, meta, stamp, claim, supersedes, takeover, was } = this;
     return {
       kind: "namePut",
       name,
@@ -97,7 +103,15 @@ export class NameEntry {
       successor: undefined,
       ended: undefined,
       was,
+      takeover,
     };
+  }
+}
+
+/** The usual entry of a `reregister`. A gateway has one for each connection, so it takes no more memory than a plain one. */
+class TakenEntry extends NameEntry {
+  override get takeover(): Takeover {
+    return { stamp: this.stamp, caller: this.owner };
   }
 }
 
@@ -106,6 +120,7 @@ class EntryWithHistory extends NameEntry {
   readonly #id: number;
   readonly #supersedes: readonly Superseded[];
   readonly #was: number;
+  readonly #takeover: Takeover | undefined;
   readonly #provisional: boolean;
 
   constructor(owner: NodeId, sequence: number, content: EntryContent, provisional: boolean) {
@@ -113,6 +128,7 @@ class EntryWithHistory extends NameEntry {
     this.#id = content.id === 0 ? sequence : content.id;
     this.#supersedes = content.supersedes.length === 0 ? EMPTY : content.supersedes;
     this.#was = content.was;
+    this.#takeover = content.takeover;
     this.#provisional = provisional;
   }
 
@@ -126,6 +142,10 @@ class EntryWithHistory extends NameEntry {
 
   override get was(): number {
     return this.#was;
+  }
+
+  override get takeover(): Takeover | undefined {
+    return this.#takeover;
   }
 
   override get provisional(): boolean {
@@ -172,8 +192,8 @@ export function toContender(entry: NameEntry): Contender {
 }
 
 export function toSuccessor(entry: NameEntry): Successor {
-  const { owner, id, sequence, serial, meta, stamp, supersedes } = entry;
-  return { owner, id, sequence, serial, meta, stamp, supersedes };
+  const { owner, id, sequence, serial, meta, stamp, supersedes, takeover } = entry;
+  return { owner, id, sequence, serial, meta, stamp, supersedes, takeover };
 }
 
 /** A name's holder changed on this node. */

@@ -15,6 +15,7 @@ import {
   pid,
   stamp,
   text,
+  trailing,
   tuple,
   type Variants,
   value,
@@ -44,6 +45,13 @@ export interface Superseded {
   readonly how: SupersededHow;
 }
 
+/** The `reregister` call that a registration stems from. It stays with the name in a transfer. */
+export interface Takeover {
+  /** When it was called, on the caller's clock. */
+  readonly stamp: Stamp;
+  readonly caller: NodeId;
+}
+
 /** Log operation that creates or rewrites a node's entry for a name. */
 export interface NamePut {
   readonly kind: "namePut";
@@ -67,6 +75,8 @@ export interface NamePut {
   readonly ended: readonly EntryRef[] | undefined;
   /** For a tombstone, the serial of the process that held the name, to notify holders it took the name from. 0 if not needed. */
   readonly was: number;
+  /** Nodes of 0.9.0 neither write nor read it. So it must not affect which holder a table shows. */
+  readonly takeover: Takeover | undefined;
 }
 
 /** Log operation that removes a node's entry for a name. */
@@ -92,6 +102,7 @@ export interface Successor {
   readonly meta: Value;
   readonly stamp: Stamp;
   readonly supersedes: readonly Superseded[];
+  readonly takeover?: Takeover | undefined;
 }
 
 export type NameEnd =
@@ -164,6 +175,9 @@ const settledClash: Field<SettledClash> = tuple({
   losers,
 });
 
+export const takeover: Field<Takeover> = tuple({ stamp, caller: nodeId });
+const maybeTakeover = optional(takeover);
+
 const successor = optional<Successor>({
   read(wire) {
     const parts = partsOf(wire);
@@ -175,6 +189,7 @@ const successor = optional<Successor>({
       meta: value.read(parts[4]),
       stamp: stamp.read(parts[5]),
       supersedes: supersedes.read(parts[6]),
+      takeover: maybeTakeover.read(parts[7]),
     };
   },
   write: (next) => [
@@ -185,6 +200,7 @@ const successor = optional<Successor>({
     next.meta.bytes,
     next.stamp,
     supersedes.write(next.supersedes),
+    ...(next.takeover === undefined ? [] : [takeover.write(next.takeover)]),
   ],
 });
 
@@ -206,6 +222,7 @@ export const nameOperations = {
       successor,
       ended,
       was: nat,
+      takeover: trailing(takeover),
     },
   ],
   nameDrop: [

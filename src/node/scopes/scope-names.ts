@@ -209,7 +209,7 @@ export class ScopeNames implements Names {
     encoded?: Value,
     keepsMeta = false,
   ) {
-    const { machineDriver, requests, resolvers } = this.#core;
+    const { clock, machine, machineDriver, requests, resolvers } = this.#core;
     const pid = toPid(target);
     if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
     this.#waiting.endPause(name);
@@ -220,6 +220,9 @@ export class ScopeNames implements Names {
     const resolver = resolve === undefined ? 0 : resolvers.add(resolve);
     const scope = this.#scope;
     const takeover = wait.operation === "reregister";
+    // Takeovers are ordered by their calls, and this one may have to queue.
+    const now = takeover ? clock.now() : undefined;
+    const called = now && { stamp: machine.stamp(now), atMs: now.monotonicMs };
     if (!keepsMeta) this.#updates.writeOwn(name, takeover ? undefined : pid);
     const answer = requests.submit(wait, (request) => ({
       kind: "register",
@@ -229,6 +232,7 @@ export class ScopeNames implements Names {
       pid,
       meta,
       takeover,
+      called,
       keepsMeta,
       resolver,
     }));
@@ -253,10 +257,13 @@ export class ScopeNames implements Names {
     if (refusal !== undefined) return refusal;
     const meta = encodeMeta(this.#core, options.meta);
     const pid = toPid(target);
-    this.#checkResolver(options, pid, wait);
-    return this.#waiting.run(name, pid, meta, wait, (step, keepsMeta) =>
+    const resolve = this.#checkResolver(options, pid, wait);
+    const waiting = this.#waiting.run(name, pid, meta, wait, (step, keepsMeta) =>
       this.#claim(name, pid, options, step, meta, keepsMeta).then(expectRegistration),
     );
+    return resolve === undefined
+      ? waiting
+      : this.#core.resolvers.whileWaiting(this.#scope, name, pid, waiting);
   }
 
   #checkResolver(

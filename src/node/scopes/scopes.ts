@@ -1,7 +1,6 @@
 import type { BusConnection } from "../../bus/port.ts";
 import { InvariantError, LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
-import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { ResolverRef } from "../../machine/types.ts";
 import type { Resolver } from "../../resolve/types.ts";
 import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
@@ -127,7 +126,7 @@ export class Scopes {
     const known = this.#open.get(scope);
     const resolver = known?.resolver ?? resolvers.add(resolve ?? this.#defaultResolver);
     if (known !== undefined && resolve !== undefined) resolvers.replace(resolver, resolve);
-    if (scope === DEFAULT_SCOPE) resolvers.defaultScopeRef = resolver;
+    resolvers.scopeRefs.set(scope, resolver);
     let opened = known;
     await requests.submit(
       wait,

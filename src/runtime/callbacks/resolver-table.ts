@@ -1,12 +1,23 @@
 import type { ResolverOutcome, ResolverReport } from "../../global/clash/clash-coordinator.ts";
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import type { ResolverRef } from "../../machine/types.ts";
-import { keepOldest } from "../../resolve/resolvers.ts";
+import type { ResolverKeys } from "../../monitor/node-context.ts";
+import {
+  defaultResolver,
+  keepNewest,
+  keepOldest,
+  notifyAll,
+  randomExit,
+  randomNotify,
+  unwrap,
+} from "../../resolve/resolvers.ts";
 import type { Clash, Contender, Resolver } from "../../resolve/types.ts";
 import { checkVerdict } from "../../resolve/verdict.ts";
 import type { Counts } from "../telemetry/counts.ts";
@@ -18,6 +29,17 @@ const EXPECTED_VERDICT =
 
 /** Handles are never closed, and a program may make a definition for each name. */
 const MAX_DEFINITIONS = 10_000;
+
+/** The resolvers that every node has, by key. */
+const BUILT_IN: ReadonlyMap<string, Resolver> = new Map(
+  Object.entries({ keepNewest, keepOldest, notifyAll, randomExit, randomNotify }).map(([name, resolver]) => [
+    `rollcall/${name}`,
+    resolver,
+  ]),
+);
+
+/** The key of a resolver that no other node can find. */
+const UNNAMED = "rollcall/unnamed";
 
 /** For each kind of failure, because one faulty resolver can fail in thousands of clashes. */
 export const RESOLVER_LINES_PER_MINUTE = 10;
@@ -31,12 +53,15 @@ interface ResolverTableOptions {
 }
 
 /** Stores and runs the clash resolvers. The state machine holds only plain data, so it refers to them by number. */
-export class ResolverTable {
-  /** The resolver of the default scope, once that is open. */
-  defaultScopeRef: ResolverRef = 0;
+export class ResolverTable implements ResolverKeys {
+  /** The resolver of each open scope. */
+  readonly scopeRefs = new Map<string, ResolverRef>();
   readonly #options: ResolverTableOptions;
   readonly #byRef = new Map<ResolverRef, Resolver>();
   readonly #byDefinition = new Map<string, Resolver>();
+  readonly #keys = new WeakMap<Resolver, string>(Array.from(BUILT_IN, ([key, resolver]) => [resolver, key]));
+  /** The calls of `register` that wait for a name with a resolver, by process, scope and name. */
+  readonly #waiters = new SetsByKey<string, object>();
   #lastRef: ResolverRef = 0;
 
   constructor(options: ResolverTableOptions) {
@@ -53,10 +78,40 @@ export class ResolverTable {
   define(scope: string, definition: string, resolver: Resolver): void {
     this.#byDefinition.set(definitionKey(scope, definition), resolver);
     evictOldest(this.#byDefinition, MAX_DEFINITIONS);
+    if (!this.#keys.has(resolver)) this.#keys.set(resolver, definition);
+  }
+
+  /** Lets a process be given the name while `waiting` runs, which then sets a resolver of its own. */
+  async whileWaiting<T>(scope: string, name: string, pid: Pid, waiting: Promise<T>): Promise<T> {
+    const key = waiterKey(scope, name, pid);
+    this.#waiters.add(key, waiting);
+    return await waiting.finally(() => this.#waiters.delete(key, waiting));
+  }
+
+  keyOf(scope: string, ref: ResolverRef, held?: string, preferred?: string): string | undefined {
+    const resolver = this.#find(scope, held) ?? this.#byRef.get(ref);
+    if (resolver === undefined || unwrap(resolver) === unwrap(this.ofScope(scope))) return undefined;
+    return this.#find(scope, preferred) === resolver
+      ? preferred
+      : (held ?? this.#keys.get(resolver) ?? UNNAMED);
+  }
+
+  has(scope: string, key: string, name: string, pid: Pid): boolean {
+    return this.#find(scope, key) !== undefined || this.#waiters.get(waiterKey(scope, name, pid)).size > 0;
+  }
+
+  #find(scope: string, key: string | undefined): Resolver | undefined {
+    return key === undefined
+      ? undefined
+      : (this.#byDefinition.get(definitionKey(scope, key)) ?? BUILT_IN.get(key));
+  }
+
+  ofScope(scope: string): Resolver {
+    return this.get(this.scopeRefs.get(scope) ?? 0);
   }
 
   get(ref: ResolverRef): Resolver {
-    return this.#byRef.get(ref) ?? keepOldest;
+    return this.#byRef.get(ref) ?? defaultResolver;
   }
 
   replace(ref: ResolverRef, resolver: Resolver): void {
@@ -71,12 +126,20 @@ export class ResolverTable {
    * Runs a resolver, or the default resolver if `ref` is no longer known. Never throws.
    *
    * @param report gets the outcome, synchronously if the resolver is synchronous. Otherwise it gets `running` first
-   * @param definition a typed name whose resolver takes precedence, if this node knows it
+   * @param definition the key of a resolver that takes precedence, if this node has it
    */
-  run(ref: ResolverRef, clash: Clash, report: (report: ResolverReport) => void, definition?: string): void {
-    const defined =
-      definition === undefined ? undefined : this.#byDefinition.get(definitionKey(clash.scope, definition));
-    const resolver = defined ?? this.get(ref);
+  run(
+    ref: ResolverRef,
+    clash: Clash,
+    report: (report: ResolverReport) => void,
+    definition?: string,
+    hasTakeover = false,
+  ): void {
+    const resolver = this.#find(clash.scope, definition) ?? this.get(ref);
+    if (hasTakeover && unwrap(resolver) === defaultResolver) {
+      report({ kind: "default" });
+      return;
+    }
     const onVerdict = (verdict: unknown): void => report(this.#parseVerdict(verdict, clash));
     const fail = (error: unknown): void => report(this.#failed(clash, error));
     const { name, scope } = clash;
@@ -131,6 +194,10 @@ export class ResolverTable {
 
 function definitionKey(scope: string, definition: string): string {
   return `${scope.length}:${scope}${definition}`;
+}
+
+function waiterKey(scope: string, name: string, pid: Pid): string {
+  return `${pid} ${definitionKey(scope, name)}`;
 }
 
 /** Copies a contender. If `meta` is a getter it stays a getter, because such metadata is decoded again for each reader. */

@@ -87,9 +87,6 @@ follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a devi
   await rename(join(reader.folder, "app.mjs"), join(reader.folder, "readme.ts"));
   await reader.run("npx tsc");
   expect(await reader.run("npx tsx --test")).toMatch(/\bpass 1\b/);
-  const source = join(reader.folder, "gateway.ts");
-  await writeFile(source, (await readFile(source, "utf8")).replace("resolve: keepNewest,", ""));
-  await expect(reader.run("npx tsx --test")).rejects.toThrow("the wrong connection survived");
 
   await device.says('"time"');
   expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${firstPort}`);

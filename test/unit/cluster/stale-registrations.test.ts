@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import type { NameEntry } from "../../../src/global/table/name-entry.ts";
+import type { EntryRef, NameEntry } from "../../../src/global/table/name-entry.ts";
 import { NameTable } from "../../../src/global/table/name-table.ts";
+import { getOrCreate } from "../../../src/kernel/collections/get-or-create.ts";
 import { fraction } from "../../../src/kernel/random.ts";
 import { MachineCluster, type MachineNode } from "../../support/clusters/machine-cluster.ts";
 import { repeated } from "../marathon.ts";
@@ -16,17 +17,24 @@ const STEPS = 200;
 const SLOWEST_MS = 150;
 
 /** Records each time this node shows an older registration after it has shown a newer one. */
-function watch(node: MachineNode, staleReads: string[]): void {
+function watch(node: MachineNode, staleReads: string[], written: Map<string, number>): void {
+  // The order of writing. A stamp does not show it, because that of a takeover is from its call.
+  const rankOf = ({ owner, id }: EntryRef) => getOrCreate(written, `${owner}:${id}`, () => written.size);
   const latest = new Map<string, NameEntry>();
   const table = node.machine.names("default");
   if (!(table instanceof NameTable)) throw new Error(`${node.id} has no names`);
+  const apply = table.apply.bind(table);
+  table.apply = (owner, id, operation) => {
+    rankOf({ owner, id });
+    apply(owner, id, operation);
+  };
   node.afterStep = () => {
     for (const name of NAMES) {
       const holder = table.holder(name);
       const before = latest.get(name);
       if (holder === undefined) continue;
-      // Without a conflict, each registration starts after the previous one ended, so it has a later timestamp.
-      if (before !== undefined && holder.stamp < before.stamp) {
+      // Without a conflict, each registration starts after the previous one ended.
+      if (before !== undefined && rankOf(holder) < rankOf(before)) {
         staleReads.push(`${node.id} shows ${holder.owner}:${holder.id} after ${before.owner}:${before.id}`);
       }
       latest.set(name, holder);
@@ -42,7 +50,8 @@ function churn(seed: string): { readonly staleReads: readonly string[]; readonly
   const random = cluster.random.fork("churn");
   const pick = <T>(list: readonly T[]): T => list[Math.floor(fraction(random) * list.length)] as T;
   const staleReads: string[] = [];
-  for (const node of nodes) watch(node, staleReads);
+  const written = new Map<string, number>();
+  for (const node of nodes) watch(node, staleReads, written);
   for (let step = 0; step < STEPS; step += 1) {
     const [node, name, target, draw] = [pick(nodes), pick(NAMES), pick(processes), fraction(random)];
     if (draw < 0.35) node.register(name, target.pid);

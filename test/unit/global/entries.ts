@@ -45,6 +45,7 @@ export function put(name: string, fields: PutFields = {}): NamePut {
     settled: undefined,
     ended,
     was: 0,
+    takeover: undefined,
   };
 }
 

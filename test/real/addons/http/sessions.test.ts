@@ -81,6 +81,14 @@ describe("an HTTP session", () => {
     await winner.ask("DELETE", "");
   });
 
+  test("an HTTP client that registers its name again keeps the metadata", async () => {
+    const session = await here.openSession();
+    await session.ask("PUT", "/names/kept", { meta: 1 });
+    for (const body of [undefined, { takeOver: true }])
+      expect(await session.ask("PUT", "/names/kept", body)).toMatchObject({ body: { meta: 1 } });
+    await session.ask("DELETE", "");
+  });
+
   test("an idle HTTP session expires after its TTL, and its names and memberships are removed", async () => {
     const session = await here.openSession({ ttlMs: 1_000 });
     const watcher = await there.openSession();

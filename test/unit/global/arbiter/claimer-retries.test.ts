@@ -24,6 +24,7 @@ function setUp() {
       from,
       {
         kind: "granted",
+        taker: undefined,
         scope: "default",
         claim: 1,
         name: "x",

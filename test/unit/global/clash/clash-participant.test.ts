@@ -86,8 +86,9 @@ test("only the node that has locked a registration can commit the result of its 
   const inherited = [{ owner: c, id: 1 }];
   expect(receive(b, "pin", "first", { contenders, inherited })).toBe(true);
   expect(commitWinner.mock.calls.map((call) => call.slice(2))).toEqual([
-    ["clashExit", undefined, { contenders, winner: `${a}/2`, losers: "exit" }, inherited],
+    [undefined, { contenders, winner: `${a}/2`, losers: "exit" }, inherited],
   ]);
+  expect(commitWinner.mock.lastCall?.[1]).toMatchObject([{ how: "clashExit" }, { how: "clashExit" }]);
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 

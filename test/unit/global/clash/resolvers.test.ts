@@ -59,7 +59,6 @@ test.each<[string, (cluster: NameCluster) => unknown]>([
   ["the holder exits", ({ a }) => a.exit(a.holder("x") ?? a.spawn())],
   ["a takeover on the same node", ({ a }) => a.hold("x", { takeover: true })],
   ["a takeover by another node", ({ b }) => b.hold("x", { takeover: true })],
-  ["a transfer within the node", ({ a }) => a.transfer("x", a.spawn())],
   ["a transfer to another node", ({ a, b }) => a.transfer("x", b.spawn())],
 ])("a clash resolver is removed when its name registration ends: %s", (_how, end) => {
   using cluster = new NameCluster();

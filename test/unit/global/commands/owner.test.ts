@@ -18,6 +18,7 @@ const REGISTER = {
   meta: metaOf(1),
   takeover: false,
   keepsMeta: false,
+  call: undefined,
 } as const;
 const ADOPT = {
   kind: "adopt",
@@ -26,6 +27,8 @@ const ADOPT = {
   meta: metaOf(2),
   from: { owner: a, id: 4 },
   definition: undefined,
+  takeover: undefined,
+  needsResolver: false,
 } as const;
 
 /** Returns an owner whose claims stay open until the test ends them. */
@@ -183,7 +186,7 @@ test.each([
   hold();
   run({ ...REGISTER, meta: metaOf(2) });
   run({ kind: "update", name: "x", ...based, meta: metaOf(3) });
-  run({ kind: "transfer", name: "x", to: pid, definition: undefined });
+  run({ kind: "transfer", name: "x", to: pid, definition: undefined, knowsRefusal: true });
   expect(outcomes.slice(2)).toEqual([
     { kind: "conflict", position: 2 },
     { kind: "registered", id: 1, position: 2 },
@@ -194,11 +197,22 @@ test("a name registered several times is released only when every registration r
   const { hold, owner, run } = setUp();
   hold();
   for (const _repeat of [1, 2]) run(REGISTER);
-  const isHeld = [2, 1, 1, 1].map((id) => {
+  const isHeld = [0, 1, 1, 1].map((id) => {
     owner.undoRegistration("x", id);
     return owner.entry("x") !== undefined;
   });
   expect(isHeld).toEqual([true, true, true, false]);
+});
+
+test("a holder's reregister is undone only together with its first registration", () => {
+  const { hold, owner } = setUp();
+  hold();
+  hold([], { ...REGISTER, takeover: true });
+  const isHeld = [2, 1].map((id) => {
+    owner.undoRegistration("x", id);
+    return owner.entry("x") !== undefined;
+  });
+  expect(isHeld).toEqual([true, false]);
 });
 
 test("cancelling a takeover frees the name even if the former holder had registered it twice", () => {
@@ -220,7 +234,7 @@ test("registering a name again without a resolver keeps its resolver", () => {
 test("an incoming transfer does not wait behind an outgoing transfer of the same name", () => {
   const { claimer, hold, owner, run } = setUp();
   hold();
-  run({ kind: "transfer", name: "x", to: remote, definition: undefined });
+  run({ kind: "transfer", name: "x", to: remote, definition: undefined, knowsRefusal: true });
   const incoming = run(ADOPT);
   expect(claimer.begin.mock.lastCall).toEqual([incoming, "x", true, ADOPT.from, 0]);
   owner.cancel(incoming);
@@ -236,8 +250,8 @@ test.each<[Outcome, Outcome]>([
 ])("a name transfer returns the target node's result to the caller (result: $kind)", (reply, expected) => {
   const { adopt, cancelAdopt, hold, outcomes, owner, run } = setUp();
   hold();
-  const task = run({ kind: "transfer", name: "x", to: remote, definition: undefined });
-  adopt.mock.lastCall?.[2](reply);
+  const task = run({ kind: "transfer", name: "x", to: remote, definition: undefined, knowsRefusal: true });
+  adopt.mock.lastCall?.[1](reply);
   owner.cancel(task);
   expect([outcomes.at(-1), owner.size, cancelAdopt.mock.calls]).toEqual([expected, 0, []]);
 });
@@ -248,9 +262,9 @@ test.each([
 ])("an update behind a transfer waits until %s", (_until, kind) => {
   const { adopt, context, hold, outcomes, owner, run } = setUp();
   hold();
-  run({ kind: "transfer", name: "x", to: remote, definition: undefined });
+  run({ kind: "transfer", name: "x", to: remote, definition: undefined, knowsRefusal: true });
   run({ kind: "update", name: "x", id: 1, sequence: 1, meta: metaOf(2) });
-  adopt.mock.lastCall?.[2]({ kind: "registered", id: 1, position: 1 });
+  adopt.mock.lastCall?.[1]({ kind: "registered", id: 1, position: 1 });
   owner.sweep();
   expect(outcomes.at(-1)?.kind).toBe("elsewhere");
   if (kind === "noSuchName") {
@@ -287,7 +301,7 @@ test.each(["clashExit", "clashDropped"] as const)(
     context.recorded.apply(a, 4, put("x", { atMs: 2, supersedes: [TAKEN] }));
     const [own, ...losers] = context.table.visible("x");
     if (own === undefined) throw new Error("the name has no holder");
-    if (how === "clashExit") owner.commitWinner(own, losers, how, undefined, SETTLED, [TAKEN]);
+    if (how === "clashExit") owner.commitWinner(own, [{ owner: a, id: 4, how }], undefined, SETTLED, [TAKEN]);
     else owner.commitKeepNone(own, losers, false, SETTLED);
     expect(writes[1]).toMatchObject({ supersedes: [TAKEN, { owner: a, id: 4, how }], settled: SETTLED });
   },

@@ -46,7 +46,7 @@ test.each([
       ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes },
       reason: { kind: "released" },
       settled: { contenders: [{ pid, meta, stamp, revision: 4 }], winner: pid, losers },
-      ...{ successor, ended, was: 10 },
+      ...{ successor, ended, was: 10, takeover: undefined },
     };
     const settled = [[[pid, meta.bytes, stamp, 4]], pid, code];
     expectWire(put, [

@@ -98,7 +98,7 @@ describe("typed handles", () => {
       expect(event.key).toBe("newest");
     }));
 
-  test("only a handle's transfer gives the definition's resolver to the new holder", () =>
+  test("a transfer keeps the definition's resolver, or is refused", () =>
     onThreeNodes(async ([a, b, c], sim) => {
       const [devices, far] = [a.names.of(Devices), c.names.of(Devices)];
       const keys = ["local", "remote", "plain", "unused"];
@@ -109,13 +109,14 @@ describe("typed handles", () => {
       await devices.transfer("local", echo(a));
       await devices.transfer("plain", echo(a));
       await a.names.transfer("device:plain", echo(a));
-      await devices.transfer("unused", echo(b));
+      await expect(devices.transfer("unused", echo(b))).rejects.toThrow(NotLocalError);
+      await devices.transfer("unused", echo(a));
       sim.partition([a, b], [c]);
       await sim.sleep(15_000);
       for (const key of keys) await far.register(key, echo(c));
       sim.heal();
       await sim.settle();
-      expect(keys.map((key) => devices.whereis(key)?.node)).toEqual([c.id, c.id, a.id, b.id]);
+      expect(keys.map((key) => devices.whereis(key)?.node)).toEqual([c.id, c.id, c.id, c.id]);
     }));
 
   test("handles count names and members, and pick a member", () =>

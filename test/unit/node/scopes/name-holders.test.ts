@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { keepNewest, keepOldest } from "../../../../src/index.ts";
+import { defineName, keepNewest, keepOldest } from "../../../../src/index.ts";
 import { onThreeNodes } from "../three-nodes.ts";
 
 test("unregister leaves the holder running, without a notice", () =>
@@ -12,13 +12,22 @@ test("unregister leaves the holder running, without a notice", () =>
     expect(onNotice).not.toHaveBeenCalled();
   }));
 
-test("registering again replaces or erases the metadata", () =>
-  onThreeNodes(async ([a]) => {
-    const holder = a.spawn();
-    await a.names.register("cart", holder, { meta: 1 });
-    expect((await a.names.register("cart", holder, { meta: 2 })).meta).toBe(2);
-    expect((await a.names.register("cart", holder)).meta).toBeUndefined();
-  }));
+test.each(["register", "reregister"] as const)(
+  "a holder's %s keeps the metadata unless it passes new",
+  (method) =>
+    onThreeNodes(async ([a, b]) => {
+      const onNotice = vi.fn();
+      const holder = a.spawn(() => {}, { onNotice });
+      const events = b.names.watch("cart");
+      await a.names.register("cart", holder, { meta: 1 });
+      expect((await a.names[method]("cart", holder)).meta).toBe(1);
+      expect((await b.names.of(defineName("cart"))[method](holder.pid)).meta).toBe(1);
+      expect((await a.names[method]("cart", holder, { meta: null })).meta).toBeNull();
+      for (const kind of ["state", "registered", "updated"])
+        expect((await events.next()).value?.kind).toBe(kind);
+      expect(onNotice).not.toHaveBeenCalled();
+    }),
+);
 
 test.each([
   ["abort", "AbortError"],
@@ -74,7 +83,7 @@ test("a returning node's name ends the new holder, with its other names and grou
     expect(onNotice).not.toHaveBeenCalled();
   }));
 
-test("transfer renews registeredAt, and leaves a clash to the resolver of startNode", () => {
+test("transfer renews registeredAt, and keeps the resolver of register", () => {
   const [ofRegister, ofNode] = [vi.fn(keepNewest), vi.fn(keepOldest)];
   return onThreeNodes(
     async ([a, b, c], sim) => {
@@ -87,8 +96,8 @@ test("transfer renews registeredAt, and leaves a clash to the resolver of startN
       await a.names.transfer("late", a.spawn());
       sim.heal();
       await sim.settle();
-      expect([c.names.whereis("early")?.node, c.names.whereis("late")?.node]).toEqual([a.id, b.id]);
-      expect([ofRegister.mock.calls.length, ofNode.mock.calls.length]).toEqual([0, 2]);
+      expect([c.names.whereis("early")?.node, c.names.whereis("late")?.node]).toEqual([b.id, b.id]);
+      expect([ofRegister.mock.calls.length, ofNode.mock.calls.length]).toEqual([1, 1]);
     },
     { resolve: ofNode },
   );
@@ -105,19 +114,6 @@ test("in a split, the clocks decide which name is oldest, not the size of a side
     sim.heal();
     await sim.settle();
     expect(c.names.whereis("cart")?.node).toBe(a.id);
-  }));
-
-test("a reregister that a disconnected holder misses lasts only with keepNewest", () =>
-  onThreeNodes(async ([a, b, c], sim) => {
-    const names = Object.entries({ plain: {}, newest: { resolve: keepNewest } });
-    for (const [name, options] of names) await a.names.register(name, a.spawn(), options);
-    await a.settled();
-    sim.disconnect(a);
-    await sim.sleep(2_000);
-    for (const [name, options] of names) await b.names.reregister(name, b.spawn(), options);
-    sim.reconnect(a);
-    await sim.settle();
-    expect(names.map(([name]) => c.names.whereis(name)?.node)).toEqual([a.id, b.id]);
   }));
 
 test("names are case-sensitive, and their limit counts bytes", () =>

@@ -14,8 +14,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: "if (others > 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
-        replace: "if (others < 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
+        find: "repeats.count > 0) repeats.count -= 1;",
+        replace: "repeats.count < 0) repeats.count -= 1;",
       },
     ],
     detectedBy: ["no name is released without a request"],
@@ -247,9 +247,8 @@ export const NAMES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: "          : command.meta;\n    const takes",
-        replace:
-          '          : command.kind === "adopt"\n            ? Value.undefined\n            : command.meta;\n    const takes',
+        find: 'const given = "meta" in command ?',
+        replace: 'const given = command.kind === "register" ?',
       },
     ],
     detectedBy: ["a name has metadata that a caller supplied"],

@@ -15,7 +15,7 @@ import type { TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
 import { SimulatedNetwork } from "./network.ts";
 import { SimulatedNode, type StateMachineRequestRecord } from "./node.ts";
-import { simulateConflictResolver } from "./simulated-resolver.ts";
+import { simulateConflictResolver, winnerOf } from "./simulated-resolver.ts";
 import { type TraceLineListener, traceMessages, traceStateTransition } from "./trace-lines.ts";
 
 /** A run with more events than this counts as a livelock. Correct runs stay far below it. */
@@ -273,12 +273,16 @@ export class SimulatedCluster {
   runConflictResolver(resolvingNode: SimulatedNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
     const roll = fraction(this.#conflictResolverRandomSource);
-    const decided =
+    // "oldest" stands for a program that has chosen no resolver.
+    const decided: ResolverOutcome | undefined =
       this.#clusterOptions.conflictResolver?.(effect.details) ??
-      simulateConflictResolver(resolver, effect.details, roll);
+      (resolver === "oldest" && effect.hasTakeover
+        ? { kind: "default" }
+        : simulateConflictResolver(resolver, effect.details, roll));
     this.recordCoverage(`a resolver runs: ${resolver}`);
-    const winningPid =
-      decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
+    const visible =
+      resolvingNode.stateMachine.names(effect.details.scope)?.visible(effect.details.name) ?? [];
+    const winningPid = winnerOf(decided, visible);
     this.conflictResolverCalls.push({
       resolvingNode,
       nameConflict: effect.details,

@@ -1,4 +1,6 @@
 import type { ResolverOutcome } from "../../../src/global/clash/clash-coordinator.ts";
+import { type NameEntry, pidOf } from "../../../src/global/table/name-entry.ts";
+import type { Pid } from "../../../src/kernel/ids.ts";
 import { keepNewest, keepOldest } from "../../../src/resolve/resolvers.ts";
 import type { Clash, Verdict } from "../../../src/resolve/types.ts";
 import type { ConflictResolverBehaviour } from "../plans/plan.ts";
@@ -31,6 +33,26 @@ export function simulateConflictResolver(
     case "never":
       return undefined;
   }
+}
+
+/**
+ * Returns the process that must keep the name, or undefined if the resolver failed. Without a chosen resolver, that is the
+ * oldest of the contenders that did not come before the last `reregister`.
+ */
+export function winnerOf(
+  outcome: ResolverOutcome | undefined,
+  oldestFirst: readonly NameEntry[],
+): Pid | "none" | undefined {
+  if (outcome?.kind === "keep") return outcome.winner;
+  if (outcome?.kind !== "default") return outcome?.kind === "none" ? "none" : undefined;
+  const callOf = ({ takeover }: NameEntry) => takeover && `${takeover.stamp} ${takeover.caller}`;
+  const lastCall =
+    oldestFirst
+      .flatMap((entry) => callOf(entry) ?? [])
+      .sort()
+      .at(-1) ?? "";
+  const winner = oldestFirst.find((entry) => (callOf(entry) ?? `${entry.stamp}~`) >= lastCall);
+  return winner && pidOf(winner);
 }
 
 function chooseConflictWinner(clash: Clash, index: number, losers: "exit" | "notify"): ResolverOutcome {

@@ -33,6 +33,9 @@ export class ConflictResolverChecker {
    * resolver.
    */
   readonly #allowedResolverIdsByRegistration = new Map<string, Set<number | undefined>>();
+  readonly #nameByResolverId = new Map<number | undefined, string>();
+  /** The targets of transfers, by name and pid. */
+  readonly #transferTargets = new Set<string>();
   #nameRequestCount = 0;
   #resolvedConflictCount = 0;
   /** The winner and metadata of the last verdict on each name. */
@@ -88,6 +91,8 @@ export class ConflictResolverChecker {
     const isPerName = mayChoose && this.#nameRequestCount % 2 === 0;
     const resolverId = isPerName ? this.#nameRequestCount : undefined;
     const key = `${name} ${pid}`;
+    if (how === "transfer") this.#transferTargets.add(key);
+    if (isPerName) this.#nameByResolverId.set(resolverId, name);
     const allowedResolvers = new Set(this.#allowedResolverIdsByRegistration.get(key)).add(resolverId);
     this.#allowedResolverIdsByRegistration.set(key, allowedResolvers);
     return {
@@ -202,7 +207,10 @@ export class ConflictResolverChecker {
     const allowedResolvers =
       this.#allowedResolverIdsByRegistration.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
     if (resolverId !== undefined) this.#runRecorder.recordCoverage("a name has a resolver of its own");
-    if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
+    // A transfer brings along the resolver of an earlier registration of the name.
+    const isInherited =
+      this.#transferTargets.has(`${name} ${oldest.pid}`) && this.#nameByResolverId.get(resolverId) === name;
+    if (!(allowedResolvers.has(resolverId) || isInherited) || nodeOfPid(oldest.pid) !== node?.id)
       this.#runRecorder.reportViolation(
         "the resolver of the oldest holder decides",
         `${resolverId} on ${at}, about ${name} of ${oldest.pid}, which has ${[...allowedResolvers].join()}`,

@@ -35,6 +35,8 @@ export class Delivery {
   declare isRefused?: true;
   /** The topic of a broadcast, if its receivers subscribe to a prefix. */
   declare topic?: string;
+  /** How many gaps the node had seen when this broadcast arrived, if any. */
+  declare gaps?: number;
   /** How many mailboxes and handlers reference this delivery. Its memory is counted once. */
   holders = 0;
   /** How much of that memory counts against the reserve of the `InboundBudget`. */

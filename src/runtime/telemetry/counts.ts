@@ -98,6 +98,8 @@ export class Counts {
   bytesReceived = 0;
   reconnects = 0;
   topicGaps = 0;
+  /** The `gap` events so far. */
+  gaps = 0;
   resolverErrors = 0;
   /** The number of open topic subscriptions. */
   subscriptions = 0;

@@ -21,7 +21,7 @@ describe.each(ROUTINGS)("with %s routing", (routing) => {
       expect(got).toEqual(["1 missed 0", "2 missed 0", "6 missed 3"]);
     }));
 
-  test("a disconnected subscriber misses broadcasts", () =>
+  test("a subscriber misses broadcasts in a short disconnect only with bus routing", () =>
     onThreeNodes(async ([a, b], sim) => {
       const sender = createPubSub(a, { routing });
       const messages = createPubSub(b, { routing }).messages("room");
@@ -32,7 +32,7 @@ describe.each(ROUTINGS)("with %s routing", (routing) => {
       sim.reconnect(b);
       await sim.sleep(1_000);
       sender.broadcast("room", "after");
-      expect((await messages.next()).value).toBe("after");
+      expect((await messages.next()).value).toBe(routing === "bus" ? "after" : "during");
       expect(b.stats().topicGaps).toBe(routing === "bus" ? 1 : 0);
     }));
 

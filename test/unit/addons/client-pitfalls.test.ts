@@ -57,9 +57,9 @@ async function startSocketIo(near: ClusterNode, far: ClusterNode, sim: Simulatio
 }
 
 test.each([
-  { history: false, expected: ["after"] },
-  { history: true, expected: ["during", "after"] },
-])("a channel's client gets no signal of a split (history: $history)", ({ history, expected }) =>
+  { history: false, expected: ["stale", "live", "after"] },
+  { history: true, expected: ["during", "stale", "live", "after"] },
+])("a channel's client joins again after a split (history: $history)", ({ history, expected }) =>
   onThreeNodes(async ([a, b, c], sim) => {
     const { client, seen } = await joinRoom(a, sim, history);
     const room = channelsOf(b, sim, history).to("room");

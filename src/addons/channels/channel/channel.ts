@@ -241,7 +241,7 @@ export class Channel implements ChannelView {
       return;
     }
     emitter.report(details, this.#phase === "joining" ? "A join failed." : "A channel failed.");
-    this.#restart();
+    this.restart();
   }
 
   /** Ends the channel because another user needs its share of a limit of the node. The client then tries to join again. */
@@ -251,7 +251,16 @@ export class Channel implements ChannelView {
       { topic: this.topic, limit },
       `A client lost a topic to make room for another user, because its own user holds the most (see ${limit}).`,
     );
-    this.#restart();
+    this.restart();
+  }
+
+  /** Ends the channel so that the client joins again. */
+  restart(): void {
+    if (this.#hasStopped) return;
+    this.#hasCrashed = true;
+    if (this.#phase === "joining") this.#end({ reason: "join crashed" });
+    this.#dropEvents(NOT_STARTED);
+    this.stop();
   }
 
   mayStartHandler(): boolean {
@@ -260,14 +269,6 @@ export class Channel implements ChannelView {
 
   get #hasStopped(): boolean {
     return this.#phase === "ending" || this.#phase === "ended";
-  }
-
-  #restart(): void {
-    if (this.#hasStopped) return;
-    this.#hasCrashed = true;
-    if (this.#phase === "joining") this.#end({ reason: "join crashed" });
-    this.#dropEvents(NOT_STARTED);
-    this.stop();
   }
 
   #separateHandlers(): void {
@@ -414,7 +415,7 @@ export class Channel implements ChannelView {
     const accepted = definition.kind === "channel" ? definition.accepts.get(event) : undefined;
     if (definition.kind === "channel" && accepted !== undefined) {
       if (this.user.expiresMs !== undefined)
-        this.#streams ??= new HandlerStreams(this.owner, () => this.#restart());
+        this.#streams ??= new HandlerStreams(this.owner, () => this.restart());
       const onStream = this.#streams?.begin();
       const context = () => contextOf(this, definition, this.#handlers, this.user, onStream);
       const result = runHandler(this, message, accepted, context);

@@ -509,7 +509,8 @@ describe("a node at full capacity", () => {
   });
 
   test("at the presence subscription limit, the user with the most subscriptions loses one to a new user", async () => {
-    await serve({}, { watches: 10 });
+    // The server watches the nodes too.
+    await serve({}, { watches: 11 });
     const greedy = await open("ann");
     expect(await greedy.join(...topics("seen:", 11), "work:1")).toHaveProperty("join crashed");
     expect(await (await open("bob")).join("seen:bob")).toEqual({ ok: 1 });

@@ -110,7 +110,7 @@ test("the full presence list is sent instead of a diff that exceeds the outbound
 });
 
 test("a channel join that exceeds the node's limit on presence watches fails without leaks", async () => {
-  const node = await shells.start("full", { limits: { watches: 1 } });
+  const node = await shells.start("full", { limits: { watches: 2 } });
   const full = serveWithoutSockets(node);
   full.services.presence.watch("other");
   const { processes } = node.stats();
@@ -119,7 +119,7 @@ test("a channel join that exceeds the node's limit on presence watches fails wit
     ["1", "1", "lobby", "phx_reply", { response: { reason: "join crashed" } }],
   ]);
   expect(full.app.stats()).toMatchObject({ channels: 0, topics: 0, errors: 1 });
-  expect(node.stats()).toMatchObject({ processes, watches: 1 });
+  expect(node.stats()).toMatchObject({ processes, watches: 2 });
 });
 
 test('with routing "bus", a join is answered together with its list, also while a node hangs', async () => {

@@ -1,0 +1,76 @@
+import type { ClusterNode, NodeEvent } from "../../../index.ts";
+import { asInternal } from "../../../kernel/internal-symbols.ts";
+import { pause } from "../../../kernel/time/clock.ts";
+import type { Clients } from "../client-admission.ts";
+import { systemClock } from "../clock-and-random.ts";
+
+/** How long the peers may take to learn of this node's subscriptions. A later end of the loss brings another `gap`. */
+const SETTLE_MS = 60_000;
+/** Peers return one by one after an outage. Those that do within this time cause only one rejoin. */
+const GATHER_MS = 1_000;
+/** At most 2,000 rejoins a second, like the reconnects of a drain, because each page then reloads its data. */
+const BATCH = { channels: 100, everyMs: 50 } as const;
+
+/**
+ * Has all clients join their topics again after this node may have missed messages. A page then reloads its data or recovers from
+ * the history, and `join` refuses a user whose removal was missed.
+ */
+export class GapRejoins {
+  readonly #node: ClusterNode;
+  readonly #clients: Clients;
+  readonly #signal: AbortSignal;
+  #isDue = false;
+  #isRunning = false;
+
+  constructor(node: ClusterNode, clients: Clients, signal: AbortSignal) {
+    this.#node = node;
+    this.#clients = clients;
+    this.#signal = signal;
+  }
+
+  /** @throws LimitExceededError over `limits.watches` */
+  start(): void {
+    // This and the waits below fail only when the node or the server has stopped.
+    this.#follow(this.#node.watchNodes(asInternal({ signal: this.#signal }))).catch(() => undefined);
+  }
+
+  async #follow(events: AsyncIterable<NodeEvent>): Promise<void> {
+    for await (const { kind } of events) {
+      if (kind === "gap" || kind === "resync") this.#rejoinAll().catch(() => undefined);
+      else if (kind === "down") this.#rejoinIfCutOff().catch(() => undefined);
+    }
+  }
+
+  /** A peer that broadcasts and leaves while this node is off the bus never returns, so it causes no `gap`. */
+  async #rejoinIfCutOff(): Promise<void> {
+    const { reconnects } = this.#node.stats();
+    await this.#untilConnected();
+    if (this.#node.stats().reconnects > reconnects) await this.#rejoinAll();
+  }
+
+  async #rejoinAll(): Promise<void> {
+    this.#isDue = true;
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    const signal = this.#signal;
+    while (this.#isDue && !signal.aborted) {
+      // A page that reloads while broadcasts still skip this node would have to do so again.
+      await this.#untilConnected();
+      await this.#node.settled({ signal, timeoutMs: SETTLE_MS }).catch(() => undefined);
+      await pause(systemClock(), GATHER_MS, signal);
+      this.#isDue = false;
+      const joined = this.#clients.connections.flatMap(({ channels }) =>
+        [...channels.values()].filter(({ isJoined }) => isJoined),
+      );
+      while (joined.length > 0 && !signal.aborted) {
+        for (const channel of joined.splice(-BATCH.channels)) channel.restart();
+        await pause(systemClock(), BATCH.everyMs, signal);
+      }
+    }
+    this.#isRunning = false;
+  }
+
+  #untilConnected(): Promise<void> {
+    return this.#node.flushed(asInternal({ signal: this.#signal, timeoutMs: Number.POSITIVE_INFINITY }));
+  }
+}

@@ -20,7 +20,11 @@ export class FlushedWait extends Wait<void> {
     this.#shell = shell;
     this.#isOnlyBus = isOnlyBus;
     if (held === undefined) this.#attempt();
-    else void held.then(() => this.settled || this.#attempt());
+    else
+      held.then(
+        () => this.settled || this.#attempt(),
+        (error: unknown) => this.reject(error),
+      );
   }
 
   protected override onSettled(): void {
@@ -56,7 +60,10 @@ export async function flushAfterHeld(
   const { clock, waits } = shell.parts.core;
   const beganAtMs = monotonicNow(clock);
   const wait = new Wait<boolean>(waits, { ...options, timeoutMs: FOREVER_MS });
-  void held.then((isSent) => wait.resolve(isSent));
+  held.then(
+    (isSent) => wait.resolve(isSent),
+    (error: unknown) => wait.reject(error),
+  );
   const isSent = await wait.promise;
   const waitedMs = Math.round(monotonicNow(clock) - beganAtMs);
   if (!isSent && waitedMs > options.timeoutMs)

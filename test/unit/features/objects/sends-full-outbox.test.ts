@@ -75,7 +75,7 @@ test("flushed() waits for object sends that wait for room", async () => {
   });
 });
 
-test("flushed() skips waiting object sends during a disconnect", { tags: "slow" }, async () => {
+test("flushed() waits for object sends through a disconnect", { tags: "slow" }, async () => {
   const entries = ENTRIES.slice(0, 50);
   const handled = await run(async ({ handled, send, sender, sim }) => {
     sim.disconnect(sender);
@@ -86,7 +86,7 @@ test("flushed() skips waiting object sends during a disconnect", { tags: "slow" 
     sim.reconnect(sender);
     await flushed;
     await sim.sleep(300);
-    expect(handled.length).toBeLessThan(40);
+    expect(handled).toHaveLength(entries.length);
   }, SLOW_LINK);
   expect(handled).toHaveLength(entries.length);
 });

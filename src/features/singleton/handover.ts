@@ -194,37 +194,25 @@ export class JobHandover {
     const { clock, machine, message } = this.#core;
     const expectedMs = fetchTimeoutMs(Math.min(Math.max(0, Number(stateBytes) || 0), message.bytes));
     if (!hands) return this.#node.call<StateReply>(giver, "take", { timeoutMs: expectedMs });
-    const reply = deferred<StateReply>();
     const ended = new AbortController();
-    const ask = () =>
-      this.#node.call<StateReply>(giver, "take", {
-        timeoutMs: Number.POSITIVE_INFINITY,
-        signal: ended.signal,
-      });
-    const onError = (error: unknown): void => {
-      // If only the request was lost, the next one still gets the state.
-      if (!isLostCall(error)) reply.reject(error);
-    };
-    ask().then(reply.resolve, onError);
+    const options = { timeoutMs: Number.POSITIVE_INFINITY, signal: ended.signal };
     // The reply may queue behind the states of any number of other jobs, which can also make their node suspect for a moment.
-    const askAgain = (wasSuspect: boolean): void => {
+    const check = (wasSuspect: boolean): void => {
       const isSuspect = machine.isSuspect(nodeOfPid(giver));
-      cancel = clock.after(LATE_STATE_MS, () => askAgain(isSuspect));
-      if (wasSuspect && isSuspect) {
-        reply.reject(new Error("The node with the state does not answer."));
-        return;
-      }
-      // Replies keep their order, so a later one comes first only if an earlier request or its reply was lost.
-      ask().then((given) => {
-        if (given === undefined) reply.reject(new Error("The reply with the state was lost."));
-        else reply.resolve(given);
-      }, onError);
+      cancel = clock.after(LATE_STATE_MS, () => check(isSuspect));
+      if (wasSuspect && isSuspect) ended.abort(new Error("The node with the state does not answer."));
     };
-    let cancel = clock.after(expectedMs, () => askAgain(false));
-    return reply.promise.finally(() => {
+    let cancel = clock.after(expectedMs, () => check(false));
+    try {
+      return await this.#node.call<StateReply>(giver, "take", options);
+    } catch (error) {
+      // If only the request was lost, the next one still gets the state.
+      const given = isLostCall(error) ? await this.#node.call<StateReply>(giver, "take", options) : undefined;
+      if (given === undefined) throw error;
+      return given;
+    } finally {
       cancel();
-      ended.abort();
-    });
+    }
   }
 }
 

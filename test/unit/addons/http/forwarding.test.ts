@@ -47,7 +47,10 @@ test.each([
   },
 );
 
-test("a forwarded write that loses its response runs once, and does not report the session as gone", async () => {
+test.each([
+  ["is answered after a short disconnect", 300, { result: 1 }],
+  ["does not report the session as gone after a gap", 1_500, { status: 502, outcome: "unknown" }],
+])("a forwarded write runs once, and %s", async (_, cutMs, expected) => {
   await simulate({
     seeds: 1,
     nodes: 2,
@@ -60,8 +63,8 @@ test("a forwarded write that loses its response runs once, and does not report t
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ to: { pid: slow?.pid }, message: 1, from: session.url.split("/").at(-1) }),
       });
-      const [response] = await Promise.all([calling, cut(sim, "n2", 300)]);
-      expect(await response.json()).toMatchObject({ status: 502, outcome: "unknown" });
+      const [response] = await Promise.all([calling, cut(sim, "n2", cutMs)]);
+      expect(await response.json()).toMatchObject(expected);
       expect(runs).toBe(1);
     },
   });

@@ -128,6 +128,23 @@ test("a backlog of sends gets past a lost one over a narrow link", { tags: "slow
   ),
 );
 
+test("a retried call keeps its place if its request was lost in a gap", () =>
+  onStage(
+    async ({ add, caller, entries, host, sim }) => {
+      // The host declares the caller down, cannot greet it again, and so drops the request after some seconds.
+      sim.deafen(host, caller);
+      sim.disconnect(caller);
+      await sim.sleep(1_500);
+      sim.reconnect(caller);
+      const results = [add(0)];
+      await sim.eventually(() => host.stats().discarded.tooEarly > 0);
+      results.push(add(1), add(2, { hasId: false }));
+      sim.heal();
+      expect([await Promise.all(results), await entries()]).toEqual([["ok", "ok", "ok"], range(3)]);
+    },
+    { options: { failureDetection: { deadAfterMs: 30_000 } } },
+  ));
+
 test("a lost call that is aborted does not hold up later calls", () =>
   onStage(async ({ add, caller, entries, host, sim }) => {
     const controller = new AbortController();
@@ -169,12 +186,13 @@ test("calls through self.object get past a lost one over a slow link", { tags: "
   ),
 );
 
-/** Loses the replies to the calls that `begin` makes, and then has the caller notice that. */
+/** Loses the replies to the calls that `begin` makes, because the host declares the caller down before it can resend them. */
 async function loseReplies({ caller, host, sim }: Stage, begin: () => Promise<string>[], forMs = 300) {
   sim.deafen(host, caller);
   const results = begin();
   await sim.sleep(forMs);
   sim.disconnect(caller);
+  await sim.sleep(1_500);
   sim.heal();
   return Promise.all(results);
 }

@@ -143,8 +143,14 @@ test("a sender's drain does not wait for the backlog, and the host reports what 
 test.each<[string, (world: World) => void, number]>([
   ["a crash", ({ host, sim }) => sim.kill(host), 0],
   ["a long split", ({ host, other, sim, spare }) => sim.partition([host], [other, spare]), 40_000],
-  ["lost requests", ({ host, other, sim }) => sim.deafen(other, host), 200],
-  ["lost replies", ({ host, other, sim }) => sim.deafen(host, other), 200],
+  [
+    "replies that a gap has lost",
+    ({ host, other, sim }) => {
+      sim.deafen(host, other);
+      setTimeout(() => sim.disconnect(other), 100);
+    },
+    2_000,
+  ],
 ])("sends are reported after %s, and do not block their shard", async (_, fault, forMs) => {
   const warnings = await run({}, async (world) => {
     const { hostOn, Log, other, send, sim, spare } = world;

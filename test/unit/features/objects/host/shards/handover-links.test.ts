@@ -50,10 +50,6 @@ test("a drain hands over states that queue for longer than callMs", async () => 
   expect(await sizesAfterDrain(100_000)).toEqual([BYTES]);
 });
 
-test("a drain resends the states that a short disconnect lost", async () => {
-  expect(await sizesAfterDrain(600_000, disconnect)).toEqual([BYTES]);
-});
-
-test("a state whose confirmation was lost is not merged with itself", async () => {
-  expect(Math.max(...(await sizesAfterDrain(600_000, disconnect, true)))).toBe(BYTES);
+test.each([false, true])("states arrive once through a short disconnect (merge: %s)", async (hasMerge) => {
+  expect(await sizesAfterDrain(600_000, disconnect, hasMerge)).toEqual([BYTES]);
 });

@@ -15,7 +15,13 @@ const MAX_SOURCE_LINES = 100;
 /** The most different errors a minute that one source logs. Texts that contain an id all differ, and must not use up the total. */
 const MAX_ERRORS_PER_SOURCE = 5;
 
-/** The user's code that failed, which gets lines of its own: a name, or a function. All closures of the same code are one source. */
+/** A frame of a stack that is neither in a library nor in the runtime. */
+const PROGRAM_FRAME = /^ +at (?!.*(?:node_modules|node:|<anonymous>\)?$)).+$/gm;
+
+/**
+ * The user's code that failed, which gets lines of its own: a name, or a function. Thousands of closures must not use up the total,
+ * so those of the same code that fail at the same place are one source.
+ */
 type Source = string | ((...args: never[]) => unknown);
 
 /**
@@ -31,6 +37,9 @@ export class LogLimiter {
   readonly #sources = new WarningFilter(LOG_INTERVAL_MS, 1, MAX_KINDS);
   readonly #errors = new WarningFilter(LOG_INTERVAL_MS, 1, MAX_KINDS);
   readonly #errorsPerSource = new WarningFilter(LOG_INTERVAL_MS, MAX_ERRORS_PER_SOURCE, MAX_KINDS);
+  readonly #functionsPerSource = new WarningFilter(LOG_INTERVAL_MS, MAX_ERRORS_PER_SOURCE, MAX_KINDS);
+  /** When the current interval of each function began. */
+  readonly #failedAtMs = new WeakMap<object, number>();
   readonly #total = new WarningFilter(LOG_INTERVAL_MS, MAX_SOURCE_LINES, MAX_KINDS);
 
   constructor(logger: TracingLogger, clock: Clock, maxLines = 1) {
@@ -72,11 +81,32 @@ export class LogLimiter {
   }
 
   #admitSource(kind: string, source: Source, error: unknown, nowMs: number) {
-    const code = typeof source === "string" ? source : source.name + Function.prototype.toString.call(source);
+    const isName = typeof source === "string";
+    const code = isName ? source : source.name + Function.prototype.toString.call(source) + placeOf(error);
     const key = `${hashText(`${kind} ${code}`)}`;
     const text = `${hashText(`${key} ${messageOf(error)}`)}`;
-    const isNew = this.#errors.allows(text, nowMs) && this.#errorsPerSource.allows(key, nowMs);
-    const admitted = this.#sources.admit(key, nowMs) ?? (isNew ? {} : undefined);
+    const isNew = this.#errors.allows(text, nowMs);
+    const isAmongFirst = isNew && this.#errorsPerSource.allows(key, nowMs);
+    // Different handlers behind one wrapper are one source if their errors have no stack, or only that of a library.
+    const isOwnLine =
+      isNew && !isName && this.#isFirstOf(source, nowMs) && this.#functionsPerSource.allows(key, nowMs);
+    const admitted = this.#sources.admit(key, nowMs) ?? (isAmongFirst || isOwnLine ? {} : undefined);
     return admitted !== undefined && this.#total.allows(kind, nowMs) ? admitted : undefined;
+  }
+
+  #isFirstOf(source: object, nowMs: number): boolean {
+    const isFirst = nowMs - (this.#failedAtMs.get(source) ?? Number.NEGATIVE_INFINITY) >= LOG_INTERVAL_MS;
+    if (isFirst) this.#failedAtMs.set(source, nowMs);
+    return isFirst;
+  }
+}
+
+/** Returns the program's line that threw, and its caller, because the first may be in a function that all handlers use. */
+function placeOf(error: unknown): string {
+  try {
+    return (error instanceof Error && error.stack?.match(PROGRAM_FRAME)?.slice(0, 2).join()) || "";
+  } catch {
+    // The user's error has a getter that throws, or a stack that is not a string.
+    return "";
   }
 }

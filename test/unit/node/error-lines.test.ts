@@ -60,6 +60,35 @@ test("10,000 closures of one handler share a line a minute", { tags: "slow" }, a
   expect(texts).toEqual(["chat", "payout", "chat"]);
 });
 
+type Part = (message: unknown) => unknown;
+const traced =
+  (part: Part): Part =>
+  (message) =>
+    part(message);
+
+test.each([
+  ["wrapped", traced],
+  ["bound", (part: Part): Part => part.bind(undefined)],
+])("%s handlers do not hide each other's errors", async (_style, wrap) => {
+  const [chat, payout] = [{ handle: (text: unknown) => fail(text) }, { handle: () => fail("payout") }];
+  const texts = await loggedBy(async (node, sleep) => {
+    for (const index of numbers(200)) node.send(node.spawn(wrap(chat.handle)), index);
+    await sleep(100);
+    node.send(node.spawn(wrap(payout.handle)), 1);
+  });
+  expect(texts).toEqual([...FIRST_FIVE, "payout"]);
+});
+
+test("wrapped handlers do not hide each other's errors that have no stack", async () => {
+  const texts = await loggedBy(async (node, sleep) => {
+    const chat = node.spawn(traced((text) => Promise.reject(text)));
+    for (const index of numbers(200)) node.send(chat, index);
+    await sleep(100);
+    node.send(node.spawn(traced(() => Promise.reject("payout"))), 1);
+  });
+  expect(texts).toEqual([...FIRST_FIVE, "payout"]);
+});
+
 test("all handlers together log 100 lines a minute", async () => {
   const texts = await loggedBy(async (node) => {
     for (const name of numbers(300))

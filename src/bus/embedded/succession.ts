@@ -9,7 +9,7 @@ import { pack, unpack } from "../../kernel/values/msgpack.ts";
 // Another process may still become the host and exit before the successor starts, so the successor tracks the state's maximum
 // age.
 
-/** The subject on which the host asks for and announces its successor. Every node on the embedded bus subscribes to it. */
+/** The subject on which the host asks for and announces its successor, and nodes their `SharedClock`. All nodes subscribe to it. */
 export const SUCCESSION_SUBJECT = "$ROLLCALL.SUCCESSION";
 
 /** The subject on which nodes volunteer as successor. Messages go to the host, and to no client. */
@@ -53,14 +53,21 @@ export class SuccessorCandidate {
   readonly #presence: string;
   readonly #clock: Clock;
   readonly #answer: (data: Uint8Array) => void;
+  readonly #onTime: (announcedMs: number) => void;
   #handover: { readonly state: Uint8Array; readonly answeredAtMs: number } | undefined;
   #waitsUntilMs = 0;
 
-  constructor(name: string, clock: Clock, answer: (data: Uint8Array) => void) {
+  constructor(
+    name: string,
+    clock: Clock,
+    answer: (data: Uint8Array) => void,
+    onTime: (announcedMs: number) => void,
+  ) {
     this.#name = name;
     this.#presence = presenceSubjectOf(name);
     this.#clock = clock;
     this.#answer = answer;
+    this.#onTime = onTime;
   }
 
   /** True while the port is left to another node that was chosen as successor. */
@@ -77,6 +84,7 @@ export class SuccessorCandidate {
     if (subject === SUCCESSION_SUBJECT) {
       const [successor] = fieldsOf(data);
       if (successor === undefined) this.#answer(pack([this.#name, this.#nowMs]));
+      else if (typeof successor === "number") this.#onTime(successor);
       else if (successor !== this.#name) this.#waitsUntilMs = this.#nowMs + SUCCESSOR_HEAD_START_MS;
       return true;
     }

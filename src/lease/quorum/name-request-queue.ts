@@ -79,7 +79,9 @@ export class NameRequestQueue {
   /** Removes the oldest batch. Every other turn goes to one of another kind, so that a lock need not wait for all lookups. */
   take(): Batch | undefined {
     const oldest = this.#batches[0]?.kind;
-    const mayOvertake = ({ isDependent, kind }: Batch): boolean => kind !== oldest && !isDependent;
+    // The first batch behind reads has no change ahead of it.
+    const mayOvertake = ({ isDependent, kind }: Batch): boolean =>
+      kind !== oldest && (!isDependent || oldest === "read");
     const index = this.#wasOldestTaken ? Math.max(0, this.#batches.findIndex(mayOvertake)) : 0;
     const [batch] = this.#batches.splice(index, 1);
     if (batch === undefined) return undefined;

@@ -138,3 +138,29 @@ test("a steady stream of lookups does not use up a distant server's window early
   expect(namesRead(script.open(0).map(({ request }) => request)).length).toBeGreaterThan(roundTripMs - 5);
   expect(script.open(0).length).toBeLessThanOrEqual(REQUEST_WINDOW);
 });
+
+/** Returns a script whose node holds "job", and the input that releases it. */
+function holding() {
+  const script = new ScriptedQuorum(1);
+  script.step(acquire({ command: LOCK, name: "job" }));
+  answerAll(script);
+  const claim = script.effectsOf("granted")[0]?.claim ?? 0;
+  return { script, release: { kind: "release", command: LOCK + 2, name: "job", claim } as const };
+}
+
+test("a release behind a waiter of its name overtakes queued lookups", () => {
+  const { release, script } = holding();
+  lookUp(script, 3_000);
+  script.step(acquire({ command: LOCK + 1, name: "job", wait: true }));
+  script.step(release);
+  const kinds = answerAll(script).map(({ kind }) => kind);
+  expect(kinds.indexOf("release")).toBeLessThan(REQUEST_WINDOW + 5);
+});
+
+test("a release that waits behind a burst does not time out while the server answers", () => {
+  const { release, script } = holding();
+  lookUp(script, 3_000);
+  script.step(release);
+  answerAll(script, 100);
+  expect(script.effectsOf("released")).toMatchObject([{ confirmed: true }]);
+});

@@ -50,7 +50,7 @@ function sharedEntry(topic: string, delivery: Delivery): QueuedEvent<Broadcast> 
  * @param toValue returns what the stream yields, at each read. `topic` is from the listener's context
  */
 export function openMessageStream(
-  { discard, limits, watchQuota: { aborts, budget } }: NodeCore,
+  { discard, givenLimits, limits, watchQuota: { aborts, budget } }: NodeCore,
   topic: string,
   signal: AbortSignal | undefined,
   subscribe: Subscribe,
@@ -61,13 +61,18 @@ export function openMessageStream(
   // An internal listener goes on after a drain's `acceptMs`, which would leave gaps.
   const options = asInternal(withFilter({ mailbox: MAX_MAILBOX }, filter));
   // `inspect()` shows this function's name.
-  const messages: Listener = (message, context) =>
-    context.missed > 0 ? stream.evict() : stream.push({ topic: context.topic, message });
+  const messages: Listener = (message, context) => {
+    if (context.missed > 0) return stream.evict();
+    stream.push({ topic: context.topic, message });
+    if (isLong()) budget.longQueues.set(stream, isLong);
+  };
+  const isLong = (): boolean => stream.unreadCount > limits.watchQueue;
+  const maxUnread = givenLimits.has("watchQueue") ? limits.watchQueue : Number.MAX_SAFE_INTEGER;
   const { process, unsubscribe } = subscribe(messages, options);
   const onBehind = (unread: number): LimitExceededError => {
     const what = `A reader of the topic ${quote(topic)} has fallen behind`;
     discard("limit", unread, { details: { topic } });
-    return unread >= limits.watchQueue
+    return unread >= maxUnread
       ? new LimitExceededError("watchQueue", limits.watchQueue, what)
       : budget.error(what);
   };
@@ -75,16 +80,13 @@ export function openMessageStream(
     snapshot: () => undefined,
     entryOf: (event: Broadcast) => sharedEntry(event.topic, process.current as Delivery),
     copy: (event: unknown) => toValue((event as Broadcast).message, (event as Broadcast).topic),
-    onEnd: unsubscribe,
+    onEnd(ended: EventStream<unknown>) {
+      budget.longQueues.delete(ended);
+      unsubscribe();
+    },
     onBehind,
   };
-  const stream: EventStream<unknown> = new EventStream<unknown>(
-    source,
-    limits.watchQueue,
-    aborts,
-    signal,
-    budget,
-  );
+  const stream: EventStream<unknown> = new EventStream<unknown>(source, maxUnread, aborts, signal, budget);
   filter.stream = stream;
   process.onEnd(() => stream.end());
   return stream;

@@ -29,6 +29,14 @@ export class MemoryLimit {
       : Math.max(this.bytes * RESERVED_SHARE, this.bytes - borrowedBytes);
   }
 
+  /**
+   * The limit for a queue that is longer than its default count. A default does not grow for it, because small messages that
+   * nothing reads would fill any heap, and allows nothing once memory is full.
+   */
+  get forLongQueue(): number {
+    return (this.#gauge?.pressure ?? 0) < 1 ? this.guaranteed : 0;
+  }
+
   /** The limit for a queue or table that holds this much. A default is reached exactly when memory is full. */
   allowedAt(usedBytes: number): number {
     if (this.#gauge === undefined || usedBytes * HEADROOM <= this.guaranteed) return this.guaranteed;

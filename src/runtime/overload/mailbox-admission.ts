@@ -1,7 +1,7 @@
 import { ALWAYS_IDLE } from "../../kernel/time/clock.ts";
 import type { ReplyTo } from "../calls/reply.ts";
 import type { Delivery } from "../processes/delivery.ts";
-import { type Mailbox, SWEEP_MS } from "../processes/mailbox.ts";
+import { EXPIRED, type Mailbox, SWEEP_MS } from "../processes/mailbox.ts";
 import type { ProcessHost, ProcessSettings } from "../processes/process-types.ts";
 import { LoadShedder } from "./load-shedder.ts";
 
@@ -9,6 +9,7 @@ interface Receiver {
   readonly settings: ProcessSettings;
   readonly isInternal: boolean;
   readonly started: number;
+  readonly blockedSinceMs: number | undefined;
   handling(): number;
   isBehindAsync(): boolean;
 }
@@ -35,7 +36,12 @@ export class MailboxAdmission<P extends Receiver> {
     if (mailbox.limitReached(delivery, mailboxBytes) === undefined) return true;
     // Calls mostly expire in arrival order, so scan the queue only if the first call has expired.
     if (mailbox.first?.reply?.isAbandoned(this.#host.nowMs()) === true) this.#removeExpired(mailbox);
-    const limit = mailbox.limitReached(delivery, mailboxBytes);
+    let limit = mailbox.limitReached(delivery, mailboxBytes);
+    if (limit === "inboundBytes")
+      this.#host.stuck.makeRoom(this.#process.blockedSinceMs ?? this.#host.nowMs(), () => {
+        limit = mailbox.limitReached(delivery, mailboxBytes);
+        return limit !== "inboundBytes";
+      });
     if (limit === undefined) return true;
     const allowed =
       limit === "mailbox"
@@ -46,6 +52,26 @@ export class MailboxAdmission<P extends Receiver> {
     delivery.reply?.fail({ cause: "mailboxFull", limit, allowed, isBehindAsync });
     this.#host.mailboxFull(this.#process, limit, allowed, delivery, isBehindAsync);
     return false;
+  }
+
+  /** Drops the oldest messages, and refuses the calls among them, until only `keptBytes` are queued. */
+  dropOldest(mailbox: Mailbox, keptBytes: number): void {
+    const failure = {
+      cause: "mailboxFull",
+      limit: "inboundBytes",
+      allowed: this.#host.inbound.bytes,
+    } as const;
+    let dropped = 0;
+    // A send that a drain has refused is on its way back.
+    while (mailbox.queuedBytes > keptBytes && mailbox.first?.isRefused !== true) {
+      const delivery = mailbox.first as Delivery;
+      mailbox.dropFirst();
+      if (delivery.reply !== undefined) {
+        delivery.reply.fail(failure);
+        this.#host.mailboxFull(this.#process, failure.limit, failure.allowed, delivery, false);
+      } else if (delivery !== EXPIRED) dropped += 1;
+    }
+    this.#host.undelivered(dropped, "mailboxFull", this.#process);
   }
 
   /** Returns false, and refuses the call, if it would wait too long. */

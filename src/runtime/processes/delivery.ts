@@ -9,6 +9,9 @@ import type { ReplyTo } from "../calls/reply.ts";
 /** The memory overhead of a delivery, excluding its message. A call also has a reply, promises and table entries. */
 const OVERHEAD_BYTES = { message: 96, call: 768 } as const;
 
+/** What a byte array takes on the heap, however short it is. A flood of small ones would otherwise take thrice its estimate. */
+const BYTE_ARRAY_BYTES = 200;
+
 /** The route on which a message to a strict name or a singleton came. If the process will not handle it, it goes back there. */
 export interface Origin extends RouteMark {
   readonly node: NodeId;
@@ -55,6 +58,7 @@ export class Delivery {
   ) {
     this.#content = isShared(content) ? content : copyOf(content);
     this.bytes = bytes + (reply === undefined ? OVERHEAD_BYTES.message : OVERHEAD_BYTES.call);
+    if (content instanceof Uint8Array) this.bytes += BYTE_ARRAY_BYTES;
     this.from = from;
     this.strictKey = strictKey;
     this.reply = reply;
@@ -70,6 +74,7 @@ export class Delivery {
     const delivery = new Delivery({ bytes, content: undefined, trace }, from);
     // In both cases the content is a view into a frame's buffer, which does not live long enough.
     delivery.#content = content instanceof Value ? queuedCopierOf(content) : copyOf(content);
+    if (content instanceof Uint8Array) delivery.bytes += BYTE_ARRAY_BYTES;
     delivery.#isCopied = true;
     return delivery;
   }

@@ -1,4 +1,4 @@
-import { EvictingBudget } from "../../kernel/memory/evicting-budget.ts";
+import { type Evictable, EvictingBudget } from "../../kernel/memory/evicting-budget.ts";
 import { memoryOfEvent } from "../../kernel/memory/memory-estimate.ts";
 import type { MemoryGauge } from "../../kernel/memory/memory-gauge.ts";
 import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
@@ -16,6 +16,9 @@ export interface QueuedEvent<T> {
 export class WatchBudget extends EvictingBudget {
   /** The last queued event. One cache entry is enough, because an event is pushed to all its readers in a row. */
   #latest: QueuedEvent<unknown> | undefined;
+
+  /** Readers of topics in the order in which they passed the default count of unread messages. Each says if it still has as many. */
+  readonly longQueues = new Map<Evictable, () => boolean>();
 
   /** Separate from the time budget of callbacks, because a CPU-bound node would otherwise read only one event per turn. */
   readonly #time: TimeBudget;
@@ -49,6 +52,16 @@ export class WatchBudget extends EvictingBudget {
   /** Calls `run` at the end of the next turn, so after the event loop has run both timers and I/O. */
   afterFullTurn(run: () => void): void {
     this.#clock.endOfTurn(() => this.#clock.endOfTurn(run));
+  }
+
+  /** Ends the oldest of the `longQueues` first, so that a stuck reader does not cost another its burst. */
+  override makeRoom(): void {
+    for (const [reader, isLong] of this.longQueues) {
+      if (isLong() && this.used <= this.forLongQueue) break;
+      this.longQueues.delete(reader);
+      if (isLong()) reader.evict();
+    }
+    super.makeRoom();
   }
 
   entryOf<T>(event: T): QueuedEvent<T> {

@@ -69,6 +69,29 @@ test("full mailboxes do not exhaust a heap that the application has already part
   expect(heap).toBeLessThan(0.85);
 });
 
+test.each([
+  [1, 0.4],
+  [10, 0.6],
+  [200, 0.85],
+])("%i stuck handlers neither fill the heap nor cost another process its burst", async (count, mostHeap) => {
+  const { full, handled, dropped } = await run(`
+    const flooded = Array.from({ length: ${count} }, () => node.spawn(() => new Promise(() => {})));
+    for (let id = 0; id < 600_000; id += 1) {
+      node.send(flooded[id % ${count}], { id });
+      if (id % 10_000 === 0) await turn();
+    }
+    gc();
+    const full = process.memoryUsage().heapUsed / 2 ** 20 / ${HEAP_MIB};
+    let handled = 0;
+    const healthy = node.spawn(() => void (handled += 1));
+    for (let id = 0; id < 25_000; id += 1) node.send(healthy, { id });
+    for (let before = -1; handled > before; await turn(), await turn()) before = handled;
+    report({ full, handled });`);
+  expect(dropped).toBeGreaterThan(0);
+  expect(full).toBeLessThan(mostHeap);
+  expect(handled).toBe(25_000);
+});
+
 test("a long list of numbers as an object's key gets HTTP 400", async () => {
   const { status } = await run(`
     const { startService } = await import("rollcall/http");

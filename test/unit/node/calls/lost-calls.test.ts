@@ -83,7 +83,7 @@ describe("after a disconnect in which the caller was declared down", () => {
   test("queued sends arrive, although they exceed a mailbox", () =>
     withPair(async (sim, sender, receiver) => {
       let handled = 0;
-      const { pid } = receiver.spawn(() => void ++handled);
+      const { pid } = receiver.spawn(() => void ++handled, { mailbox: 10_000 });
       await sim.sleep(1_400);
       sim.disconnect(sender);
       for (let batch = 0; batch < 20; batch += 1) {

@@ -25,6 +25,9 @@ export interface Operation {
 
 type Start = (operation: Operation) => unknown;
 
+/** Without a count, a mailbox would hide a backlog that arrives all at once. */
+const COUNTED = { mailbox: 10_000 };
+
 /** A simulated cluster that counts the effects of each operation at its target. */
 export class ReconnectSimulation extends DurableObjectSimulation {
   /** Indexed by their ids. */
@@ -77,12 +80,12 @@ export class ReconnectSimulation extends DurableObjectSimulation {
         return (operation) => transfers.get(operation)?.();
       }
       case "send": {
-        const { pid } = target.spawn(this.#newReceiver());
+        const { pid } = target.spawn(this.#newReceiver(), COUNTED);
         return ({ id }) => sender.send(pid, id);
       }
       case "broadcast": {
         const topics = createPubSub(sender);
-        void createPubSub(target).subscribe(name, this.#newReceiver());
+        void createPubSub(target).subscribe(name, this.#newReceiver(), COUNTED);
         return ({ id }) => topics.broadcast(name, id);
       }
       case "call": {

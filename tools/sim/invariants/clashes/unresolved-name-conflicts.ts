@@ -1,5 +1,6 @@
 import type { ReadableNameTable } from "../../../../src/global/context.ts";
 import type { Pid } from "../../../../src/kernel/ids.ts";
+import { MAX_RETRY_MS } from "../../../../src/kernel/time/retry-delay.ts";
 import type { Operation } from "../../../../src/machine/operations.ts";
 import type { ClusterMessage } from "../../../../src/machine/protocol.ts";
 import { DEFAULT_SCOPE } from "../../../../src/machine/scope-set.ts";
@@ -10,6 +11,9 @@ import type { SimulatedNode } from "../../state-machine/node.ts";
 
 /** Enough time for a clash to replicate to all connected nodes, even if one message is lost. Some resolvers take longer. */
 const MAX_REPLICATION_DELAY_MS = 1_500;
+
+/** After a long loss, a node's requests for a table have backed off. Another peer's table can restart the last wait. */
+const MAX_BACKOFF_MS = 2 * MAX_RETRY_MS;
 
 const INVARIANT_NODES_AGREE_ON_NAME_OWNER = "while a clash is open all show the same holder";
 
@@ -98,8 +102,9 @@ export class UnresolvedConflictChecker implements InvariantChecker {
       world.runningNodes.some(({ stateMachine: machine }) => machine.nodes().length !== length)
     )
       return;
+    const mayBackOff = world.hadFaultInTimeRange(nowMs - MAX_BACKOFF_MS, nowMs);
     const shown = world.runningNodes
-      .filter(({ isReady }) => isReady)
+      .filter((node) => node.isReady && (!mayBackOff || hasAllContenders(node, nameConflict)))
       .map((node) => ({
         node,
         pid: node.stateMachine.names(DEFAULT_SCOPE)?.whereis(nameConflict.name)?.pid,
@@ -112,6 +117,15 @@ export class UnresolvedConflictChecker implements InvariantChecker {
         `${nameConflict.name}: ${shown[0]?.pid} on ${shown[0]?.node.id}, ${other.pid} on ${other.node.id}`,
       );
   }
+}
+
+function hasAllContenders(
+  { stateMachine }: SimulatedNode,
+  { contenders, name }: ConflictResolverCall["nameConflict"],
+): boolean {
+  const table = stateMachine.names(DEFAULT_SCOPE) as ReadableNameTable | undefined;
+  const entries = table?.entriesForName(name) ?? [];
+  return contenders.every(({ node }) => entries.some(({ owner }) => owner === node));
 }
 
 function extractReplicatedOperations(message: ClusterMessage): readonly Operation[] {

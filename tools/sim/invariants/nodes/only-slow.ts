@@ -1,4 +1,5 @@
 import type { NodeEffect, NodeInput } from "../../../../src/machine/types.ts";
+import { MAX_CLOCK_STEP_MS } from "../../../../src/monitor/limits.ts";
 import {
   detectionMs,
   explainsSuspicion,
@@ -56,7 +57,7 @@ export class OnlySlowChecker implements InvariantChecker {
       if (peer === undefined || !this.#isHealthy(peer)) continue;
       const seen = `${peer.id} by ${node.id}`;
       if (event.kind === "down") world.throwInvariantViolation(INVARIANT_NOT_DOWN, seen);
-      if (!this.#maySuspect(peer)) world.throwInvariantViolation(INVARIANT_NOT_SUSPECTED, seen);
+      if (!this.#maySuspect(node, peer)) world.throwInvariantViolation(INVARIANT_NOT_SUSPECTED, seen);
     }
   }
 
@@ -73,9 +74,12 @@ export class OnlySlowChecker implements InvariantChecker {
     return nodeIndex !== this.#gone?.node || this.#cluster.nowMs < this.#gone.atMs;
   }
 
-  #maySuspect({ nodeIndex }: SimulatedNode): boolean {
+  #maySuspect(observer: SimulatedNode, { nodeIndex }: SimulatedNode): boolean {
     const { nowMs, plan } = this.#cluster;
-    const jitterMs = plan.delayMs[1] + plan.turnMs[1];
+    // A heartbeat can wait unread behind a job of the observer that is too short to count as a stall.
+    const ownJobs = plan.faults.filter((fault) => "node" in fault && fault.node === observer.nodeIndex);
+    const unreadMs = Math.min(longestJobMs(ownJobs), MAX_CLOCK_STEP_MS);
+    const jitterMs = plan.delayMs[1] + plan.turnMs[1] + unreadMs;
     const lagMs = 2 * longestJobMs(plan.faults);
     return plan.faults.some((fault) => {
       const explains = (cause: "job" | "loss", gapMs: number) =>

@@ -1,3 +1,4 @@
+import { partsOf } from "../../../src/api/running-node.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { ScopeNames } from "../../../src/node/scopes/scope-names.ts";
 import type { Scope } from "../../../src/node/types.ts";
@@ -119,6 +120,7 @@ function checkNodeHasNoPendingWork(record: SimulationRecorder, { node, secondNam
     pendingCalls: stats.pendingCalls,
     pendingRequests: stats.pendingRequests,
     mailboxes: stats.mailboxes,
+    keptFrames: Number(partsOf(node).core.outbox.flow.repair.hasUnacknowledged),
     awaitingNames: stats.awaitingNames,
     nameWatchers: nameWatchersOf(node) + nameWatchersOf(secondNamespace),
     malformed: stats.messages.malformed + stats.frames.dropped.malformed,
@@ -130,6 +132,7 @@ function checkNodeHasNoPendingWork(record: SimulationRecorder, { node, secondNam
     record.reportViolation("no work is left unfinished", `${what} on ${node.id}`);
   for (const [counter, point] of COVERAGE_POINT_BY_METRIC)
     if ((stats.cluster[counter] ?? 0) > 0) record.recordCoverage(point);
+  if (partsOf(node).core.outbox.flow.repair.resentFrames > 0) record.recordCoverage("a lost frame is resent");
   if (stats.frames.dropped.replayed > 0) record.recordCoverage("a duplicate frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
   if (stats.frames.dropped.stale > 0) record.recordCoverage("a frame of an earlier connection was dropped");

@@ -1,6 +1,7 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import { ContactHistory } from "../checking/contact-history.ts";
 import { brokerIndexOfNode, maxNetworkDelayMs } from "../checking/network-bounds.ts";
 import { InvariantViolation } from "../checking/violation.ts";
 import { TraceHash } from "../determinism/trace-hash.ts";
@@ -48,6 +49,7 @@ export class SimulationRecorder {
   readonly linksBetweenBrokers: readonly ServerLink[];
   /** The traffic checks. They run only for plans that define a network. */
   readonly networkTrafficChecker: TrafficChecker | undefined;
+  readonly contacts = new ContactHistory();
   readonly traceHash = new TraceHash();
   readonly coveragePoints = new Set<string>();
   readonly injectedFaultCounts = new Map<PlannedFault["kind"], number>();

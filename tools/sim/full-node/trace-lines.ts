@@ -3,7 +3,9 @@ import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import { nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
 import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
+import { flowMessages } from "../../../src/wire/flow-messages.ts";
 import {
+  FLOW_FAMILY,
   type RawSegment,
   REPEATED_FAMILY,
   RepeatedReader,
@@ -71,9 +73,18 @@ export class NodeTraceWriter {
       if (isOfTopic) traceTopicMessages(segment, line);
       else if (segment.family === STATE_FAMILY)
         traceMessages(clusterMessages.decodeAll(segment.content), line);
+      else if (segment.family === FLOW_FAMILY) traceRequestsToResend(segment, line);
       else traceUserMessages(segment, line);
     }
   }
+}
+
+function traceRequestsToResend(
+  { content }: RawSegment,
+  line: (text: string, about: readonly string[]) => void,
+): void {
+  for (const message of flowMessages.decodeAll(content))
+    if (message.kind === "missing") line(`missing the frames after ${message.has}`, []);
 }
 
 /** Traces the application messages in a frame segment, each with its sequence number. */

@@ -1,4 +1,9 @@
 import {
+  type ContactHistory,
+  INVARIANT_GAP_IS_REPORTED,
+  INVARIANT_NOTHING_IS_LOST,
+} from "../checking/contact-history.ts";
+import {
   INVARIANT_AT_MOST_ONCE,
   INVARIANT_ENDS_SOON,
   INVARIANT_ONLY_LOST_CALLS_FAIL,
@@ -18,20 +23,36 @@ const MAX_SAVE_MS = 50;
 export const MAX_RETRY_MS = 8_000;
 
 /** Returns the invariant that an operation has broken by the end of the run, if any. */
-export function brokenInvariantOf(operation: Operation, plan: ReconnectTestPlan): string | undefined {
-  const { atMs, effects, endedAtMs, error, traffic } = operation;
-  const { kind, node, to } = traffic;
+export function brokenInvariantOf(
+  operation: Operation,
+  plan: ReconnectTestPlan,
+  contacts: ContactHistory,
+): string | undefined {
+  const { atMs, effects, endedAtMs, error, receiver, sender, traffic } = operation;
+  const { kind } = traffic;
   if (effects > 1 && kind !== "read") return INVARIANT_AT_MOST_ONCE;
   if (effects > 0 && error?.outcome === "none") return INVARIANT_RESULT_IS_TRUE;
   if (MESSAGES.some((each) => each === kind))
-    return effects === 0 && !mayBeLost(plan, node, to, atMs) ? INVARIANT_QUEUE_ARRIVES : undefined;
+    return effects === 0 ? invariantBrokenByLoss(operation, plan, contacts) : undefined;
   if (endedAtMs === undefined || endedAtMs > deadlineOf(operation, plan)) return INVARIANT_ENDS_SOON;
   // `unregister` also returns if its node does not see the name.
   if (error === undefined) return effects > 0 || kind === "unregister" ? undefined : INVARIANT_RESULT_IS_TRUE;
   if (error.code === "NAME_TAKEN" && effects > 0) return INVARIANT_RESULT_IS_TRUE;
-  return CALLS.some((each) => each === kind) && !mayFail(operation, plan)
-    ? INVARIANT_ONLY_LOST_CALLS_FAIL
-    : undefined;
+  if (!CALLS.some((each) => each === kind)) return undefined;
+  if (!mayFail(operation, plan)) return INVARIANT_ONLY_LOST_CALLS_FAIL;
+  return contacts.wasBrokenSince(sender, receiver, atMs) ? undefined : INVARIANT_NOTHING_IS_LOST;
+}
+
+function invariantBrokenByLoss(
+  { atMs, receiver, sender, traffic }: Operation,
+  plan: ReconnectTestPlan,
+  contacts: ContactHistory,
+): string | undefined {
+  if (!mayBeLost(plan, traffic.node, traffic.to, atMs)) return INVARIANT_QUEUE_ARRIVES;
+  // Broadcasts skip a returned node until its subscriptions have been loaded again.
+  const reloadMs = traffic.kind === "broadcast" ? MAX_RECOVERY_MS : 0;
+  if (!contacts.wasBrokenSince(sender, receiver, atMs - reloadMs)) return INVARIANT_NOTHING_IS_LOST;
+  return contacts.lastGapAtMs(receiver, sender) < atMs ? INVARIANT_GAP_IS_REPORTED : undefined;
 }
 
 export function coveragePointOf(operation: Operation, { faults }: ReconnectTestPlan): string | undefined {

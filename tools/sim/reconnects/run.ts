@@ -28,7 +28,7 @@ async function execute(world: ReconnectSimulation, plan: ReconnectTestPlan): Pro
   await cluster.runFor(plan.restAtMs - SETUP_AT_MS + MAX_RETRY_MS);
   if (operations.some(({ endedAtMs }) => endedAtMs === undefined)) await cluster.runFor(MAX_RETRY_MS);
   for (const operation of operations) {
-    const invariant = brokenInvariantOf(operation, plan);
+    const invariant = brokenInvariantOf(operation, plan, world.contacts);
     if (invariant !== undefined) throw world.reportViolation(invariant, describe(operation));
     const point = coveragePointOf(operation, plan);
     if (point !== undefined) world.coveragePoints.add(point);

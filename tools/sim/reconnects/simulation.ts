@@ -3,7 +3,10 @@ import { defineObject } from "../../../src/features/objects/define.ts";
 import { createPubSub } from "../../../src/features/pubsub/create.ts";
 import { defineService } from "../../../src/features/services/define.ts";
 import { RollcallError } from "../../../src/kernel/errors/errors.ts";
+import { type NodeId, nameOfNode } from "../../../src/kernel/ids.ts";
 import { pause } from "../../../src/kernel/time/clock.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { ContactHistory } from "../checking/contact-history.ts";
 import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
 import { INVARIANT_QUEUE_ARRIVES, INVARIANT_RETRY_KEEPS_PLACE } from "./invariants.ts";
 import type { Traffic } from "./plan.ts";
@@ -15,6 +18,8 @@ const WAIT = { timeoutMs: 120_000 };
 export interface Operation {
   readonly id: number;
   readonly traffic: Traffic;
+  readonly sender: NodeId;
+  readonly receiver: NodeId;
   readonly atMs: number;
   effects: number;
   firstEffectAtMs?: number;
@@ -32,17 +37,27 @@ const COUNTED = { mailbox: 10_000 };
 export class ReconnectSimulation extends DurableObjectSimulation {
   /** Indexed by their ids. */
   readonly operations: Operation[] = [];
+  readonly contacts = new ContactHistory();
 
-  protected override setUpNodeAfterJoining(): void {}
+  protected override setUpNodeAfterJoining(_: NodeInstance, node: ClusterNode): void {
+    const watch = async (): Promise<void> => {
+      for await (const event of node.watchNodes()) {
+        this.contacts.record(node.id, event, this.cluster.nowMs);
+        if ("node" in event) this.recordEvent(nameOfNode(node.id), `sees ${event.kind} ${event.node.name}`);
+      }
+    };
+    void watch();
+  }
 
   /** Creates the traffic's own target, and schedules its operations. */
   schedule(traffic: Traffic): void {
     const firstId = this.operations.length;
     const { clock, nowMs } = this.cluster;
+    const [sender, receiver] = [this.#node(traffic.node).id, this.#node(traffic.to).id];
     for (let index = 0; index < traffic.count; index += 1) {
       const atMs = traffic.atMs + index * traffic.everyMs;
       const batch = Array.from({ length: traffic.batchSize }, (_, offset) => {
-        return { id: this.operations.length + offset, traffic, atMs, effects: 0 };
+        return { id: this.operations.length + offset, traffic, sender, receiver, atMs, effects: 0 };
       });
       this.operations.push(...batch);
       clock.after(atMs - nowMs, () => {

@@ -1,19 +1,23 @@
 import { CallCircleError, CallFailedError, TimeoutError } from "../../../../src/kernel/errors/errors.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../../src/kernel/ids.ts";
+import { isLostCall } from "../../../../src/runtime/calls/lost-calls.ts";
 import type { NodeInstance } from "../../../../src/testing/simulated-cluster.ts";
 import { MAX_FAILURE_DETECTION_MS } from "../../checking/time-bounds.ts";
 import type { PlannedOperation } from "../../plans/plan.ts";
 import type { PlannedFault } from "../../plans/plan-faults.ts";
+import { FAULTS_THAT_LOSE_FRAMES } from "../plans/generate-losses.ts";
 import type { PromiseTracker } from "../promise-tracker.ts";
 import type { SimulationRecorder } from "../simulation-recorder.ts";
 import type { TestApp } from "../test-app.ts";
 import type { HandlerConcurrencyChecker } from "./handler-concurrency.ts";
+import type { MessageDeliveryChecker } from "./message-delivery.ts";
 
 type PlannedCallWithTimeout = Extract<PlannedOperation, { kind: "ask" }>;
 
 /** The part of `TestAppRunner` that the call checks need. */
 interface CallCheckerDependencies {
   readonly promiseTracker: PromiseTracker;
+  readonly deliveryChecker: MessageDeliveryChecker;
   appAtNodeIndex(nodeIndex: number): TestApp | undefined;
   isProcessRunning(pid: Pid): boolean;
   processExitTimeMs(pid: Pid): number | undefined;
@@ -53,15 +57,6 @@ const SLOW_HANDLER_MIN_DURATION_MS = 1_000;
 /** Time after a fault for two nodes to reconnect and send all their queued messages. */
 const FAULT_RECOVERY_PERIOD_MS = 8_000;
 
-/** The fault kinds that can lose messages. */
-const MESSAGE_LOSS_FAULTS: ReadonlySet<PlannedFault["kind"]> = new Set([
-  "cut",
-  "break",
-  "deaf",
-  "disconnect",
-  "busRestart",
-  "slowConsumer",
-]);
 const MAX_CANCELLATION_DELAY_MS = 3_000;
 /** The longest heartbeat interval of any simulated node. */
 const MAX_HEARTBEAT_INTERVAL_MS = 1_500;
@@ -115,6 +110,7 @@ export class CallTimeoutChecker {
     });
     const outcome = reply.catch((error: unknown) => {
       if (!(error instanceof TimeoutError)) throw error;
+      if (isLostCall(error)) this.#testApps.deliveryChecker.checkLostCall(node.id, callee, nowMs);
       call.isCancelled = true;
       this.#runRecorder.recordCoverage(`a call is abandoned, by ${by}`);
     });
@@ -328,13 +324,13 @@ export class CallTimeoutChecker {
       );
   }
 
-  /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
+  /** True if a fault may have delayed or dropped the call's cancellation. */
   #mayCalleeHaveMissedCancellation({ plannedCall, calledAtMs }: TrackedCall, settledAtMs: number): boolean {
     const { plan, maxNetworkDelayMs: networkMs } = this.#runRecorder;
     const isLostBetween = (fromMs: number, untilMs: number): boolean =>
       plan.faults.some(
         (fault) =>
-          MESSAGE_LOSS_FAULTS.has(fault.kind) &&
+          FAULTS_THAT_LOSE_FRAMES.has(fault.kind) &&
           fault.atMs <= untilMs + networkMs &&
           faultEndTimeMs(fault) >= fromMs - networkMs,
       );

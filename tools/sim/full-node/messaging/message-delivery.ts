@@ -1,5 +1,7 @@
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../../src/kernel/ids.ts";
+import { DEFAULT_TIMES } from "../../../../src/monitor/settings.ts";
+import { INVARIANT_GAP_IS_REPORTED, INVARIANT_NOTHING_IS_LOST } from "../../checking/contact-history.ts";
 import { MAX_FAILURE_DETECTION_MS, maxTimeToRediscoverNodeMs } from "../../checking/time-bounds.ts";
 import type { PlannedOperation } from "../../plans/plan.ts";
 import type { SimulationRecorder } from "../simulation-recorder.ts";
@@ -22,17 +24,24 @@ interface MessageSentBeforeCrash extends SentMessage {
 /** Messages may be lost for this long after a node starts, or before a receiver leaves or crashes. */
 const TOLERATED_MESSAGE_LOSS_PERIOD_MS = 2_000;
 
+/** After a fault, a heartbeat reveals the last lost frame. A node that has reconnected may first wait 2 s for its peers. */
+const MAX_REPAIR_MS = 3_500;
+/** The heartbeat, the request for a resend, and the resend. A call needs them again for its reply. */
+const DELIVERIES_PER_REPAIR = 6;
+
 function fillsWindow({ kind }: PlannedOperation): boolean {
   return kind === "throng" || kind === "bulk" || kind === "ask" || kind === "crowd";
 }
 
-/** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
+/** Checks that messages between two processes arrive in order and at most once, and are lost only with a `gap` event. */
 export class MessageDeliveryChecker {
   readonly #runRecorder: SimulationRecorder;
   readonly #isProcessRunning: (pid: Pid) => boolean;
   readonly #lastSentSequenceByPid = new Map<Pid, number>();
   readonly #lastReceivedSequenceNumbers = new Map<string, number>();
   readonly #deliveredMessages = new Set<string>();
+  /** For each sender and receiver, the numbers that arrived, each with the time of the last `gap` event before it. */
+  readonly #arrivals = new Map<string, { readonly number: number; readonly gapAtMs: number }[]>();
   readonly #messagesThatMustNotArrive = new Set<string>();
   /** When each process last left each group. */
   readonly #groupLeaveTimesMs = new Map<string, number>();
@@ -116,6 +125,9 @@ export class MessageDeliveryChecker {
     this.checkMessageOrder(message, to, false);
     const key = `${from} ${to} ${number}`;
     this.#deliveredMessages.add(key);
+    const arrivals = this.#arrivals.get(`${from} ${to}`) ?? [];
+    this.#arrivals.set(`${from} ${to}`, arrivals);
+    arrivals.push({ number, gapAtMs: record.contacts.lastGapAtMs(nodeOfPid(to), nodeOfPid(from)) });
     if (this.#messagesThatMustNotArrive.has(key))
       record.reportViolation("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
     return message;
@@ -145,8 +157,8 @@ export class MessageDeliveryChecker {
   }
 
   /**
-   * True if a fault could have lost a message sent between these nodes at this time. A disconnect of the sender or of
-   * the whole bus does not count, because unconfirmed frames are resent after the reconnect.
+   * True if a fault could have hit a message sent between these nodes at this time. A disconnect of the sender or of
+   * the whole bus does not count, because the sender keeps its frames until after the reconnect.
    */
   mayHaveBeenLost(from: NodeId, to: NodeId, atMs: number): boolean {
     const record = this.#runRecorder;
@@ -164,6 +176,49 @@ export class MessageDeliveryChecker {
         sender.name,
       )
     );
+  }
+
+  /** True if a call that began at this time may be without its reply now: a node went down, or the repair needs more time. */
+  mayLackReply(caller: NodeId, callee: NodeId, calledAtMs: number): boolean {
+    const record = this.#runRecorder;
+    const nodes = [caller, callee].map((id) => record.nodesById.get(id));
+    const { nowMs } = record.cluster;
+    const repairMs = MAX_REPAIR_MS + DELIVERIES_PER_REPAIR * record.maxMessageDeliveryMs;
+    return (
+      nodes.some((node) => node?.state !== "running") ||
+      record.contacts.wasBrokenSince(caller, callee, calledAtMs) ||
+      record.wasAffectedByFault(nowMs - repairMs, nowMs, [caller, callee].map(nameOfNode))
+    );
+  }
+
+  /** Checks a call that has failed because its request or reply was lost. */
+  checkLostCall(caller: NodeId, callee: Pid, calledAtMs: number): void {
+    if (!this.#runRecorder.contacts.wasBrokenSince(caller, nodeOfPid(callee), calledAtMs))
+      this.#runRecorder.reportViolation(
+        INVARIANT_NOTHING_IS_LOST,
+        `a call of ${caller} to ${callee}, made at ${calledAtMs.toFixed(1)} ms`,
+      );
+  }
+
+  /** Each `gap` makes programs reload their state. With bus routing, a reconnect is cause enough. */
+  checkGapHasCause(sender: NodeId, receiver: NodeId): void {
+    const { contacts, nodesById, plan } = this.#runRecorder;
+    // A slow start leaves time to declare a peer down before the watch begins.
+    const hasStartedSlowly = (node: NodeId): boolean =>
+      contacts.watchedSinceMs(node) - (nodesById.get(node)?.startedAtMs ?? 0) >
+      DEFAULT_TIMES.disconnectGraceMs;
+    if (plan.routing === "bus" || [sender, receiver].some(hasStartedSlowly)) return;
+    if (!contacts.wasBrokenSince(sender, receiver, 0))
+      this.#runRecorder.reportViolation("a gap event follows a down event", `${sender} on ${receiver}`);
+  }
+
+  /** Checks a message that has not arrived by the end of the run, although its sender had the receiver in view. */
+  checkLoss(sender: NodeId, receiver: NodeId, sentAtMs: number, what: string): void {
+    const record = this.#runRecorder;
+    if (record.nodesById.get(sender)?.state !== "running") return;
+    const invariant = record.contacts.invariantBrokenByLoss(sender, receiver, sentAtMs);
+    if (invariant === undefined) record.recordCoverage("a gap event reports a lost message");
+    else record.reportViolation(invariant, what);
   }
 
   /**
@@ -235,16 +290,18 @@ export class MessageDeliveryChecker {
   #checkDelivered(from: Pid, { receiverPid, sequenceNumber, sentAtMs, publishedToGroup }: SentMessage): void {
     if (this.#deliveredMessages.has(`${from} ${receiverPid} ${sequenceNumber}`)) return;
     const record = this.#runRecorder;
-    const mayBeLost =
-      !this.#isProcessRunning(receiverPid) ||
-      (this.#groupLeaveTimesMs.get(`${publishedToGroup} ${receiverPid}`) ?? -1) >=
-        sentAtMs - TOLERATED_MESSAGE_LOSS_PERIOD_MS ||
-      this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(receiverPid), sentAtMs);
-    if (mayBeLost) record.recordCoverage("a fault loses a message");
-    else
-      record.reportViolation(
-        "no message is lost without faults",
-        `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${sentAtMs.toFixed(1)} ms by ${nameOfNode(nodeOfPid(from))}`,
-      );
+    const [sender, receiver] = [nodeOfPid(from), nodeOfPid(receiverPid)];
+    const isFaulty = this.mayHaveBeenLost(sender, receiver, sentAtMs);
+    // In a fault, the sender may learn of a leave at any later time.
+    const leftSinceMs = isFaulty ? 0 : sentAtMs - TOLERATED_MESSAGE_LOSS_PERIOD_MS;
+    const leftAtMs = this.#groupLeaveTimesMs.get(`${publishedToGroup} ${receiverPid}`);
+    if (!this.#isProcessRunning(receiverPid) || (leftAtMs !== undefined && leftAtMs >= leftSinceMs)) return;
+    const what = `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${sentAtMs.toFixed(1)} ms by ${nameOfNode(sender)}`;
+    if (isFaulty) record.recordCoverage("a fault loses a message");
+    else record.reportViolation("no message is lost without faults", what);
+    this.checkLoss(sender, receiver, sentAtMs, what);
+    const next = this.#arrivals.get(`${from} ${receiverPid}`)?.find(({ number }) => number > sequenceNumber);
+    if (next !== undefined && next.gapAtMs < sentAtMs)
+      record.reportViolation(INVARIANT_GAP_IS_REPORTED, `${what}, before ${next.number} was handled`);
   }
 }

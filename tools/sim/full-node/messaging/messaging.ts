@@ -1,5 +1,6 @@
 import { TimeoutError } from "../../../../src/kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../../../src/kernel/ids.ts";
+import { isLostCall } from "../../../../src/runtime/calls/lost-calls.ts";
 import type { PlannedOperation } from "../../plans/plan.ts";
 import type { SimulationRecorder } from "../simulation-recorder.ts";
 import { shouldHandlerThrowOnMessage, type TestApp } from "../test-app.ts";
@@ -37,6 +38,7 @@ export class MessagingOperationRunner {
         this.#expectDelivery(program, numbered, pid);
       return;
     }
+    const { nowMs } = this.#runRecorder.cluster;
     promises.trackPromise(
       simulatedNode,
       `call ${numbered.number} of ${from}`,
@@ -50,7 +52,10 @@ export class MessagingOperationRunner {
             );
           this.#runRecorder.recordCoverage("a call is answered");
         },
-        error: ({ code, message }) => {
+        error: (error) => {
+          const { code, message } = error;
+          // A name may have moved to another node meanwhile.
+          if (isLostCall(error) && address === pid) delivery.checkLostCall(node.id, pid, nowMs);
           if (code === "CALL_FAILED" && !shouldHandlerThrowOnMessage(numbered.number))
             this.#runRecorder.reportViolation(
               "a call fails only if its handler throws",
@@ -145,6 +150,7 @@ export class MessagingOperationRunner {
     const { deliveryChecker: delivery, promiseTracker: promises } = this.#testApps;
     const numbered = delivery.createNextMessage(from);
     const { nowMs } = this.#runRecorder.cluster;
+    const wasKnown = new Set(node.nodes().map(({ id }) => id));
     const wasRunning = new Set(addresses.filter((pid) => this.#testApps.isProcessRunning(pid)));
     promises.trackPromise(
       simulatedNode,
@@ -168,11 +174,8 @@ export class MessagingOperationRunner {
                 this.#testApps.callTimeoutChecker.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
               shouldHandlerThrowOnMessage(numbered.number) ||
               !this.#testApps.isProcessRunning(pid) ||
-              delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
-              // A reply is lost while the caller is disconnected.
-              this.#runRecorder.wasAffectedByFault(nowMs, this.#runRecorder.cluster.nowMs, [
-                simulatedNode.name,
-              ]);
+              !wasKnown.has(nodeOfPid(pid)) ||
+              delivery.mayLackReply(node.id, nodeOfPid(pid), nowMs);
             if (failed.includes(pid) ? !mayFail : !wasRunning.has(pid))
               this.#runRecorder.reportViolation(
                 "exactly the running targets reply",

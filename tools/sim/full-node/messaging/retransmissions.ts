@@ -10,7 +10,7 @@ interface FirstFrameTransmission {
   readonly sentAtMs: number;
 }
 
-/** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
+/** Checks that after a reconnect, a node resends only those frames of bus routing that the bus may not have received. */
 export class RetransmissionChecker {
   readonly #runRecorder: SimulationRecorder;
   /** When each frame was first seen, by sender and sequence number. */
@@ -36,7 +36,9 @@ export class RetransmissionChecker {
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.connectionEpoch) return;
     this.#runRecorder.recordCoverage("a frame is sent again");
+    // The other frames are resent when their receiver asks, whatever the bus had accepted.
     if (
+      isOfTopic &&
       !this.#runRecorder.wasAffectedByFault(
         first.sentAtMs - BROKER_ACK_DEADLINE_MS,
         first.sentAtMs + BROKER_ACK_DEADLINE_MS,

@@ -5,6 +5,7 @@ import type { PlannedOperation, TestPlan } from "../../plans/plan.ts";
 import type { PlannedFault } from "../../plans/plan-faults.ts";
 import { RandomPicker } from "../../plans/random-picker.ts";
 import { generateFullNodeTestPlan } from "./generate.ts";
+import { generateMessagesDuringLosses } from "./generate-losses.ts";
 
 type NetworkSettings = NonNullable<TestPlan["network"]>;
 
@@ -38,16 +39,18 @@ export function generateNetworkTestPlan(seed: string): TestPlan {
     ? base.faults.filter(({ kind }) => kind !== "narrow")
     : [];
   const starts = generateStartsAfterFirstNode(picker("starts"), plan);
+  const linkFaults = generateLinkFaults(picker("link faults"), plan);
   return {
     ...plan,
     nodes: plan.nodes - starts.length,
     operations: [...base.operations.map(limitCallReplySize), ...generateLargeRegistry(picker("table"))]
       .map(afterWarmUp)
+      .concat(generateMessagesDuringLosses(picker("losses"), plan, linkFaults))
       .sort(compareByTime),
     faults: [
       ...starts,
       ...others.map(afterWarmUp),
-      ...generateLinkFaults(picker("link faults"), plan),
+      ...linkFaults,
       ...generateLateJoiningNode(picker("newcomer"), plan),
     ].sort(compareByTime),
   };

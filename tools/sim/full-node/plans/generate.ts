@@ -12,6 +12,7 @@ import {
   generateFastAndTimedOutCalls,
 } from "./generate-calls.ts";
 import { generateEdgeCaseOperations } from "./generate-edge-cases.ts";
+import { generateMessagesDuringLosses } from "./generate-losses.ts";
 import {
   generateRemoteNameTransfer,
   generateRepeatedNameRegistrations,
@@ -78,6 +79,12 @@ export function generateFullNodeTestPlan(seed: string): TestPlan {
     ...[...updateRace, ...secondNamespaceOperations, ...lossyWrites, ...joinThenSend, ...outage.operations],
     ...[...thirdPartyTransfer, ...busyCalls, ...scenario.operations],
     ...generateEdgeCaseOperations(random, plan),
+    ...generateMessagesDuringLosses(pickerFor("losses"), plan, [
+      ...plan.faults,
+      ...(split?.faults ?? []),
+      ...fragmentLoss.faults,
+      ...outage.faults,
+    ]),
   ];
   const watchPicker = pickerFor("looks");
   const nodeIndexes = Array.from({ length: plan.nodes + 3 }, (_, index) => index);

@@ -7,6 +7,7 @@ import type { NumberedMessage } from "../messaging/numbered-message.ts";
 import { PUBSUB_TOPICS } from "../plans/generate.ts";
 import type { SimulationRecorder } from "../simulation-recorder.ts";
 import { shouldHandlerThrowOnMessage, type TestApp } from "../test-app.ts";
+import { OwedBroadcasts } from "./owed-broadcasts.ts";
 
 type OperationOfKind<K extends PlannedOperation["kind"]> = Extract<PlannedOperation, { kind: K }>;
 
@@ -20,7 +21,7 @@ interface TopicMessage extends NumberedMessage {
   readonly spared: string | undefined;
 }
 
-interface SubscriptionPeriod {
+export interface SubscriptionPeriod {
   readonly topic: string;
   readonly subscribedAtMs: number;
   /** When the subscription was cancelled. It also ends when its process exits. */
@@ -41,6 +42,7 @@ interface Subscriber {
     readonly times: number;
     readonly atMs: number;
   }[];
+  readonly owedBroadcasts: OwedBroadcasts;
   /** How many missed messages were reported to the subscriber. */
   missedMessageCount: number;
 }
@@ -230,7 +232,12 @@ export class PubSubChecker {
   }
 
   checkAtEndOfRun(programs: readonly TestApp[]): void {
-    for (const subscriber of this.#topicSubscribers) this.#checkNoMessageLost(subscriber);
+    for (const subscriber of this.#topicSubscribers) {
+      this.#checkNoMessageLost(subscriber);
+      // It is not known which messages a full mailbox has dropped.
+      if (this.#isSubscriberAlive(subscriber) && subscriber.missedMessageCount === 0)
+        subscriber.owedBroadcasts.checkAtEndOfRun(subscriber.id, subscriber.receiveCountByMessage);
+    }
     for (const { node, simulatedNode } of programs) {
       const reported = this.#topicSubscribers
         .filter((subscriber) => subscriber.simulatedNode === simulatedNode)
@@ -325,9 +332,13 @@ export class PubSubChecker {
     const atMs = this.#runRecorder.cluster.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
     for (const subscriber of this.#topicSubscribers) {
-      if (!known.has(subscriber.nodeId) || (sent.only !== undefined && sent.only !== subscriber.nodeId))
-        continue;
+      if (sent.only !== undefined && sent.only !== subscriber.nodeId) continue;
       if (isExcludedFromBroadcast(subscriber, sent) || !this.#isSubscriberAlive(subscriber)) continue;
+      const open = subscriber.subscriptionPeriods.find(
+        ({ topic, unsubscribedAtMs }) => topic === sent.topic && unsubscribedAtMs === undefined,
+      );
+      if (open !== undefined) subscriber.owedBroadcasts.add(node, broadcastMessageId(sent), open);
+      if (!known.has(subscriber.nodeId)) continue;
       const sinceMs = subscriber.nodeId === node.id ? atMs : atMs - MAX_SUBSCRIPTION_PROPAGATION_MS;
       const names = [subscriber.simulatedNode.name, simulatedNode.name];
       const times = subscriber.subscriptionPeriods.filter(
@@ -431,6 +442,7 @@ export class PubSubChecker {
       subscriptionPeriods: [],
       receiveCountByMessage: new Map(),
       expectedDeliveries: [],
+      owedBroadcasts: new OwedBroadcasts(this.#runRecorder, this.#deliveryChecker, node),
       missedMessageCount: 0,
     };
     this.#topicSubscribers.push(subscriber);

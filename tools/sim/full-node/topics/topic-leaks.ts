@@ -46,10 +46,15 @@ export class TopicLeakChecker implements Disposable {
     await record.cluster.runFor(RELEASE_MS + record.maxNetworkDelayMs);
     for (const program of apps) {
       this.#checkTableBytes(program);
-      const { interest, presence } = partsOf(program.node).topicTraffic as BusRouter;
+      const { interest, presence, sender } = partsOf(program.node).topicTraffic as BusRouter;
       const subjects = interest.accepted - PERMANENT_SUBJECTS;
       if (!presence.replica.isEmpty)
         record.reportViolation(INVARIANT_NOTHING_IS_KEPT, `presences on ${program.node.id}`);
+      if (sender.smallBytes !== 0)
+        record.reportViolation(
+          "the reserve for small messages is counted",
+          `${sender.smallBytes} bytes on ${program.node.id}`,
+        );
       if (subjects !== 0)
         record.reportViolation(INVARIANT_NOTHING_IS_KEPT, `${subjects} subjects on ${program.node.id}`);
     }

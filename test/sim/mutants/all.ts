@@ -7,6 +7,7 @@ import { FAMILIES } from "./families.ts";
 import { GROUPS } from "./groups.ts";
 import { HOSTS } from "./hosts.ts";
 import { LEASES } from "./leases.ts";
+import { LINK_REPAIR } from "./link-repair.ts";
 import { LIVENESS } from "./liveness.ts";
 import { MONITORS } from "./monitors.ts";
 import { MOVES } from "./moves.ts";
@@ -53,6 +54,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SHELL,
   ...PUBLIC_API,
   ...WIRE,
+  ...LINK_REPAIR,
   ...NETWORKS,
   ...BUS_ROUTING,
   ...SMALL_MISTAKES,

@@ -108,6 +108,19 @@ export const BUS_ROUTING: readonly Mutant[] = [
     seeds: 500,
   },
   {
+    name: "bus routing: the reserve for small messages grows with each reconnect",
+    tier: "topics",
+    edits: [
+      {
+        file: `${BUS}sender.ts`,
+        find: "+= memoryOf(frame);\n      this.smallBytes += smallMemoryOf(frame);",
+        replace: "+= memoryOf(frame);",
+      },
+    ],
+    detectedBy: ["the reserve for small messages is counted"],
+    seeds: 100,
+  },
+  {
     name: "bus routing: the bus is not told of the last unsubscribe",
     tier: "topics",
     edits: [

@@ -12,7 +12,6 @@ import {
   INVARIANT_NOTICED,
   INVARIANT_SAVES,
   INVARIANT_SETTLES,
-  INVARIANT_SHOWS,
   INVARIANT_SUCCEEDS,
   INVARIANT_WAITS_FOR_ARBITER,
 } from "../../../tools/sim/liveness/invariants.ts";
@@ -30,13 +29,6 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [{ file: LOST_CALLS, find: "this.ask(readers, calls);", replace: "" }],
     detectedBy: [INVARIANT_SETTLES],
     seeds: 40,
-  },
-  {
-    name: "silent loss: a lost cancellation is not repeated",
-    tier: "liveness",
-    edits: [{ file: LOST_CALLS, find: "this.#repeatCancellations(new Set(readers));", replace: "" }],
-    detectedBy: [INVARIANT_SHOWS],
-    seeds: 400,
   },
   {
     name: "busy node: heartbeats slow down with each job",

@@ -1,6 +1,5 @@
 import type { Mutant } from "./mutant.ts";
 
-const MESSAGE_LOSS_RULES = ["no message is lost without faults", "no broadcast is lost without faults"];
 const CANCELLED_CALL_RULES = ["an expired or cancelled call is not started"];
 
 /** Bugs in sending and receiving messages: ordering, duplicates, loss and late delivery. */
@@ -48,19 +47,6 @@ export const WIRE: readonly Mutant[] = [
     ],
     detectedBy: ["messages from one sender arrive in order, once"],
     seeds: 150,
-  },
-  {
-    name: "frames that the bus has not confirmed are not resent",
-    tier: "shell",
-    edits: [
-      {
-        file: "src/wire/flush-window.ts",
-        find: "this.#generation += 1;\n    return frames;",
-        replace: "this.#generation += 1;\n    return [];",
-      },
-    ],
-    detectedBy: MESSAGE_LOSS_RULES,
-    seeds: 600,
   },
   {
     name: "the bus is asked only once to confirm sent frames",
@@ -116,7 +102,7 @@ export const WIRE: readonly Mutant[] = [
   },
   {
     name: "frames that the bus has confirmed are resent",
-    tier: "shell",
+    tier: "topics",
     edits: [
       {
         file: "src/wire/flush-window.ts",

@@ -118,7 +118,7 @@ export const BUS_ROUTING: readonly Mutant[] = [
       },
     ],
     detectedBy: ["the reserve for small messages is counted"],
-    seeds: 100,
+    seeds: 300,
   },
   {
     name: "bus routing: the bus is not told of the last unsubscribe",

@@ -20,7 +20,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
       },
     ],
     detectedBy: [INVARIANT_NOTHING_IS_LOST],
-    seeds: 100,
+    seeds: 300,
   },
   {
     name: "link repair: a receiver takes the frames behind a lost one",
@@ -33,7 +33,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
       },
     ],
     detectedBy: [INVARIANT_NOTHING_IS_LOST],
-    seeds: 100,
+    seeds: 300,
   },
   {
     name: "link repair: a broadcast hides the loss of a direct frame",
@@ -46,7 +46,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
       },
     ],
     detectedBy: [INVARIANT_NOTHING_IS_LOST],
-    seeds: 100,
+    seeds: 300,
   },
   {
     name: "link repair: the loss of the last frame goes unnoticed",
@@ -59,13 +59,13 @@ export const LINK_REPAIR: readonly Mutant[] = [
       },
     ],
     detectedBy: [INVARIANT_NOTHING_IS_LOST, "no work is left unfinished"],
-    seeds: 100,
+    seeds: 300,
   },
   {
     name: "link repair: a node is not told that its peer had declared it down",
     tier: "shell",
     edits: [{ file: GAPS, find: "if (outbox.flow.hasLink(node))", replace: "if (false)" }],
     detectedBy: [INVARIANT_GAP_IS_REPORTED],
-    seeds: 100,
+    seeds: 300,
   },
 ];

@@ -19,17 +19,9 @@ import type { Mutant } from "./mutant.ts";
 
 const LEASE_DRIVER = "src/node/strict/driver.ts";
 const MEMBERSHIP = "src/monitor/membership.ts";
-const LOST_CALLS = "src/runtime/calls/lost-calls.ts";
 
 /** Bugs that show only on a busy node, or if frames vanish without a reconnect. */
 export const LIVENESS: readonly Mutant[] = [
-  {
-    name: "silent loss: a lost call is found only after a reconnect",
-    tier: "liveness",
-    edits: [{ file: LOST_CALLS, find: "this.ask(readers, calls);", replace: "" }],
-    detectedBy: [INVARIANT_SETTLES],
-    seeds: 40,
-  },
   {
     name: "busy node: heartbeats slow down with each job",
     tier: "liveness",

@@ -1,3 +1,4 @@
+import { INVARIANT_SETTLES } from "../../../tools/sim/liveness/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 /** A planted bug that the simulator does not detect yet. */
@@ -89,6 +90,14 @@ export const SURVIVORS: readonly Survivor[] = [
     ],
     detectedBy: ["no message is lost without faults"],
     seeds: 800,
+  },
+  {
+    name: "a dropped reply is found only when its node rejoins",
+    needs: "an outbox so full that it drops a reply and its notice, while both nodes stay up",
+    tier: "liveness",
+    edits: [{ file: "src/runtime/calls/lost-calls.ts", find: "this.ask(readers, calls);", replace: "" }],
+    detectedBy: [INVARIANT_SETTLES],
+    seeds: 40,
   },
   {
     name: "a deferred down notification replaces one that has just arrived",

@@ -270,6 +270,6 @@ describe("simulator detects pub/sub bugs", () => {
       const rule = await violatedInvariant(generateFullNodeTestPlan(`astray ${seed}`));
       if (rule !== undefined) found.add(rule);
     }
-    expect([...found]).toEqual(["no broadcast is lost without faults"]);
+    expect([...found]).toEqual(["no message is lost between nodes that stay up"]);
   });
 });

@@ -3,7 +3,7 @@ import { tagOf } from "./flow-messages.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 
 /** Frames with user messages between this node and one peer. It lasts until this node declares the peer down. */
-export class Link {
+export class FrameLink {
   readonly tag: number;
   /** The frames that the peer has not acknowledged, by rising sequence number. Its send window bounds them. */
   readonly kept: OutgoingFrame[] = [];
@@ -14,6 +14,9 @@ export class Link {
   /** The last frame that this node has taken from the peer, and whether the peer waits to hear that. */
   has = 0;
   isAckDue = false;
+  /** The newest frame of the peer that was found missing. */
+  awaited = 0;
+  awaitedUntilMs = 0;
   /** The sequence number of the newest frame before the last resend. Requests that have seen no later one are outdated. */
   resentAfter = 0;
   /** Ticks for which a `flushed()` has waited without an acknowledgement. */

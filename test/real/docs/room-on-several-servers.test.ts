@@ -244,8 +244,8 @@ test("a reader recovers from a lost update, and from a crash of the room", async
       await sim.eventually(() => view.snapshots === 1);
 
       sim.disconnect(reader);
+      await sim.eventually(() => a.nodes().every(({ id }) => id !== reader.id));
       await say(a, "42", "lost");
-      await sim.sleep(100);
       sim.reconnect(reader);
       await sim.settle();
       await say(a, "42", "next");

@@ -53,7 +53,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/wire/link.ts",
+        file: "src/wire/frame-link.ts",
         find: "return this.kept.length === 0 ? 0 : this.last;",
         replace: "return 0;",
       },

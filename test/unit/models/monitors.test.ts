@@ -148,7 +148,7 @@ class MonitorModel implements Model {
       apply(mirror, event) {
         if ("nodes" in event) for (const { id, state } of event.nodes) mirror.add(id, `${id} ${state}`);
         else if (event.kind === "down") mirror.remove(event.node.id);
-        else mirror.rows.set(event.node.id, `${event.node.id} ${event.kind}`);
+        else if (event.kind !== "gap") mirror.rows.set(event.node.id, `${event.node.id} ${event.kind}`);
       },
       expected: () =>
         this.#nodes.filter((other) => this.#cluster.sees(node, other)).map(({ id }) => `${id} up`),

@@ -6,8 +6,8 @@ const upTo = (count: number): number[] => Array.from({ length: count }, (_, inde
 
 type Trio = readonly [ClusterNode, ClusterNode, ClusterNode];
 
-function run(workload: (sim: Simulation, nodes: Trio) => Promise<void>, seeds = 2): Promise<unknown> {
-  return simulate({ seeds, nodes: 3, workload: (sim) => workload(sim, sim.nodes as unknown as Trio) });
+async function run(workload: (sim: Simulation, nodes: Trio) => Promise<void>, seeds = 2): Promise<void> {
+  await simulate({ seeds, nodes: 3, workload: (sim) => workload(sim, sim.nodes as unknown as Trio) });
 }
 
 function eventsOf(node: ClusterNode): NodeEvent["kind"][] {
@@ -68,6 +68,23 @@ describe.each(Object.entries(FAULTS))("if %s for 300 ms", (_, begin) => {
       expect(await answer).toBe("last");
     }));
 
+  test("a process's last message precedes its down", () =>
+    run(async (sim, nodes) => {
+      const [a, b] = nodes;
+      const got: unknown[] = [];
+      const receiver = b.spawn((message) => got.push(message));
+      const worker = a.spawn();
+      const { down } = b.monitor(worker.pid);
+      await sim.sleep(100);
+      begin(sim, nodes);
+      a.send(receiver.pid, "result");
+      await sim.sleep(300);
+      sim.heal();
+      worker.exit();
+      await down;
+      expect(got).toEqual(["result"]);
+    }));
+
   test.each(["flushed", "drain"] as const)("%s() waits until the receiver has the message", (method) =>
     run(async (sim, nodes) => {
       const [a, b] = nodes;
@@ -113,6 +130,7 @@ test("acknowledgements of broadcasts cost no frames", () =>
 test("a node that was declared down gets gap before later messages, and after the last lost one", () =>
   run(async (sim, [a, b]) => {
     const log: unknown[] = [];
+    let sent = 0;
     void (async () => {
       for await (const event of b.watchNodes())
         if (event.kind === "gap" && event.node.id === a.id) log.push({ sentBefore: sent });
@@ -120,7 +138,6 @@ test("a node that was declared down gets gap before later messages, and after th
     createPubSub(b).subscribe("news", (number) => void log.push(number));
     await b.settled();
     const pubsub = createPubSub(a);
-    let sent = 0;
     for (; sent < 2_000; sent += 1) {
       if (sent === 100) sim.disconnect(b);
       if (sent === 1_600) sim.reconnect(b);
@@ -133,4 +150,25 @@ test("a node that was declared down gets gap before later messages, and after th
     expect(lost.length).toBeGreaterThan(1_000);
     expect(log.indexOf(gaps[0])).toBe(lost[0]);
     expect(gaps.at(-1)?.sentBefore).toBeGreaterThanOrEqual(lost.at(-1) as number);
+  }));
+
+test("a node that one peer has declared down takes none of its broadcasts before the gap", () =>
+  run(async (sim, [a, b, c]) => {
+    const log: unknown[] = [];
+    const fourth = await sim.start("fourth");
+    for (const node of [b, c, fourth])
+      createPubSub(node).subscribe("news", (text) => void (node === b && log.push(text)));
+    void (async () => {
+      for await (const event of b.watchNodes()) if (event.kind === "gap") log.push("gap");
+    })();
+    await sim.sleep(1_000);
+    const pubsub = createPubSub(a);
+    pubsub.broadcast("news", "first");
+    sim.deafen(b, a);
+    await sim.eventually(() => a.nodes().length === 3);
+    pubsub.broadcast("news", "later");
+    await sim.sleep(100);
+    sim.heal();
+    await sim.eventually(() => log.includes("gap"));
+    expect(log.slice(0, 2)).toEqual(["first", "gap"]);
   }));

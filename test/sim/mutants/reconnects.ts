@@ -4,7 +4,6 @@ import {
   INVARIANT_ONLY_LOST_CALLS_FAIL,
   INVARIANT_QUEUE_ARRIVES,
   INVARIANT_RESULT_IS_TRUE,
-  INVARIANT_RETRY_KEEPS_PLACE,
 } from "../../../tools/sim/reconnects/invariants.ts";
 import type { Edit, Mutant } from "./mutant.ts";
 
@@ -64,19 +63,6 @@ export const RECONNECTS: readonly Mutant[] = [
     ],
     detectedBy: [INVARIANT_ONLY_LOST_CALLS_FAIL],
     seeds: 60,
-  },
-  {
-    name: "a host runs a call that follows a lost one",
-    tier: "reconnects",
-    edits: [
-      {
-        file: "src/features/objects/host/retry-order.ts",
-        find: 'if (typeof follows !== "number") return true;',
-        replace: 'if (typeof follows !== "number" || follows > 0) return true;',
-      },
-    ],
-    detectedBy: [INVARIANT_RETRY_KEEPS_PLACE],
-    seeds: 500,
   },
   {
     name: "after a reconnect, the queue leaves ahead of the hello",

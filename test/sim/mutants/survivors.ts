@@ -1,4 +1,5 @@
 import { INVARIANT_SETTLES } from "../../../tools/sim/liveness/invariants.ts";
+import { INVARIANT_RETRY_KEEPS_PLACE } from "../../../tools/sim/reconnects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 /** A planted bug that the simulator does not detect yet. */
@@ -98,6 +99,36 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [{ file: "src/runtime/calls/lost-calls.ts", find: "this.ask(readers, calls);", replace: "" }],
     detectedBy: [INVARIANT_SETTLES],
     seeds: 40,
+  },
+  {
+    name: "a resent frame gets a new sequence number",
+    needs:
+      "a second resend of frames that have arrived from the first. A receiver asks only for what it lacks",
+    tier: "shell",
+    edits: [
+      {
+        file: "src/wire/outbox.ts",
+        find: "if (frame.sequence === 0) {",
+        replace: "if (frame.sequence >= 0) {",
+      },
+    ],
+    detectedBy: ["messages from one sender arrive in order, once"],
+    seeds: 150,
+  },
+  {
+    name: "a host runs a call that follows a lost one",
+    needs:
+      "a call that is dropped with its node's down event, just before one that arrives. The link resends all others",
+    tier: "reconnects",
+    edits: [
+      {
+        file: "src/features/objects/host/retry-order.ts",
+        find: 'if (typeof follows !== "number") return true;',
+        replace: 'if (typeof follows !== "number" || follows > 0) return true;',
+      },
+    ],
+    detectedBy: [INVARIANT_RETRY_KEEPS_PLACE],
+    seeds: 500,
   },
   {
     name: "a deferred down notification replaces one that has just arrived",

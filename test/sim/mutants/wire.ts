@@ -36,19 +36,6 @@ export const WIRE: readonly Mutant[] = [
     seeds: 270,
   },
   {
-    name: "a resent frame gets a new sequence number",
-    tier: "shell",
-    edits: [
-      {
-        file: "src/wire/outbox.ts",
-        find: "if (frame.sequence === 0) {",
-        replace: "if (frame.sequence >= 0) {",
-      },
-    ],
-    detectedBy: ["messages from one sender arrive in order, once"],
-    seeds: 150,
-  },
-  {
     name: "the bus is asked only once to confirm sent frames",
     tier: "shell",
     edits: [

@@ -181,19 +181,17 @@ export class MessageDeliveryChecker {
   /** True if a call that began at this time may be without its reply now: a node went down, or the repair needs more time. */
   mayLackReply(caller: NodeId, callee: NodeId, calledAtMs: number): boolean {
     const record = this.#runRecorder;
-    const nodes = [caller, callee].map((id) => record.nodesById.get(id));
     const { nowMs } = record.cluster;
     const repairMs = MAX_REPAIR_MS + DELIVERIES_PER_REPAIR * record.maxMessageDeliveryMs;
     return (
-      nodes.some((node) => node?.state !== "running") ||
-      record.contacts.wasBrokenSince(caller, callee, calledAtMs) ||
+      this.#mayHaveBeenDown(caller, callee, calledAtMs) ||
       record.wasAffectedByFault(nowMs - repairMs, nowMs, [caller, callee].map(nameOfNode))
     );
   }
 
   /** Checks a call that has failed because its request or reply was lost. */
   checkLostCall(caller: NodeId, callee: Pid, calledAtMs: number): void {
-    if (!this.#runRecorder.contacts.wasBrokenSince(caller, nodeOfPid(callee), calledAtMs))
+    if (!this.#mayHaveBeenDown(caller, nodeOfPid(callee), calledAtMs))
       this.#runRecorder.reportViolation(
         INVARIANT_NOTHING_IS_LOST,
         `a call of ${caller} to ${callee}, made at ${calledAtMs.toFixed(1)} ms`,
@@ -208,8 +206,17 @@ export class MessageDeliveryChecker {
       contacts.watchedSinceMs(node) - (nodesById.get(node)?.startedAtMs ?? 0) >
       DEFAULT_TIMES.disconnectGraceMs;
     if (plan.routing === "bus" || [sender, receiver].some(hasStartedSlowly)) return;
-    if (!contacts.wasBrokenSince(sender, receiver, 0))
+    if (!this.#mayHaveBeenDown(sender, receiver, 0))
       this.#runRecorder.reportViolation("a gap event follows a down event", `${sender} on ${receiver}`);
+  }
+
+  /** A node that is leaving no longer shows whom it declares down. */
+  #mayHaveBeenDown(one: NodeId, other: NodeId, sinceMs: number): boolean {
+    const { contacts, nodesById } = this.#runRecorder;
+    return (
+      [one, other].some((id) => nodesById.get(id)?.state !== "running") ||
+      contacts.wasBrokenSince(one, other, sinceMs)
+    );
   }
 
   /** Checks a message that has not arrived by the end of the run, although its sender had the receiver in view. */

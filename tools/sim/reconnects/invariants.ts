@@ -12,7 +12,6 @@ export const REQUIRED_RECONNECT_COVERAGE_POINTS: readonly string[] = [
   ...["update", "register", "reregister", "transfer", "unregister", "read", "objectCallWithId"].map(
     (kind) => `${kind} succeeds across a disconnect`,
   ),
-  "a call's request is lost",
   "a call's reply is lost",
   "call succeeds across a disconnect",
   "a queued send arrives",

@@ -7,12 +7,12 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: "    this.#repeatCounts.delete(name);\n    const inherited",
-        replace: "    const inherited",
+        find: "    this.#repeats.delete(name);\n    if (command.kind",
+        replace: "    if (command.kind",
       },
       {
         file: "src/global/commands/owner.ts",
-        find: "    if (resolver === 0 && this.#repeatCounts.size > 0) this.#repeatCounts.delete(name);\n",
+        find: "    if (resolver === 0 && this.#repeats.size > 0) this.#repeats.delete(name);\n",
         replace: "",
       },
     ],
@@ -301,8 +301,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/clash/clash-coordinator.ts",
-        find: "const [oldest] = [...decision.contenders].sort(byAge);",
-        replace: "const [oldest] = decision.contenders;",
+        find: "!takenOver.includes(entry)).sort(byAge);",
+        replace: "!takenOver.includes(entry));",
       },
     ],
     detectedBy: ["a verdict is applied"],
@@ -354,7 +354,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: "      if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);\n",
+        find: "    if (resolver !== 0) this.#setResolver(name, resolver);\n",
         replace: "",
       },
     ],
@@ -367,8 +367,9 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/commands/owner.ts",
-        find: 'this.#setResolver(command.name, command.kind === "register" ? task.resolver : 0);',
-        replace: "if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);",
+        find: 'if (command.kind !== "transfer") this.#setResolver(name, resolver);',
+        replace:
+          'if (command.kind !== "transfer") void (resolver !== 0 && this.#setResolver(name, resolver));',
       },
     ],
     detectedBy: ["the resolver of the oldest holder decides"],

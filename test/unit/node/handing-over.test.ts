@@ -43,18 +43,17 @@ test.each([
   }),
 );
 
-test("drain() waits for sends to a busy service, but flushed() does not", () =>
+test.each(["flushed", "drain"] as const)("%s() waits for sends to a busy service", (method) =>
   onThreeNodes(async ([a, b], sim) => {
     let begun = 0;
     const Mail = defineService("mail", { calls: { post: () => sim.sleep(100 * ++begun) } });
     a.serve(Mail, { concurrency: 1 });
     await sim.settle();
     for (let sent = 0; sent < 5; sent += 1) b.send({ service: "mail" }, { call: "post", args: [] });
-    await b.flushed();
-    expect(begun).toBeLessThan(5);
-    await b.drain();
+    await b[method]();
     expect(begun).toBe(5);
-  }));
+  }),
+);
 
 test("the first host with a higher deployment runs all objects", () =>
   onThreeNodes(async ([a, b, c], sim) => {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../src/kernel/errors/errors.ts";
 import { parseOptions } from "../../../src/node/options.ts";
-import { keepOldest } from "../../../src/resolve/resolvers.ts";
+import { defaultResolver } from "../../../src/resolve/resolvers.ts";
 
 const refused = (options: unknown): InvalidArgumentError => {
   try {
@@ -25,7 +25,7 @@ describe("defaults", () => {
       name: undefined,
       bus: undefined,
       secrets: [],
-      resolve: keepOldest,
+      resolve: defaultResolver,
     });
     expect(settings.failureDetection).toEqual({
       heartbeatMs: 1_000,

@@ -46,6 +46,15 @@ export class ContactHistory {
     return Math.max(this.#contactOf(receiver, sender).gapAtMs, this.#resyncAtMs.get(receiver) ?? NEVER);
   }
 
+  /** True if the node has been told of any gap, or may have been before its watch began. */
+  mayHaveHadGap(node: NodeId): boolean {
+    return (
+      !this.#watchedSinceMs.has(node) ||
+      this.#resyncAtMs.has(node) ||
+      [...this.#contacts].some(([key, { gapAtMs }]) => gapAtMs !== NEVER && key.startsWith(`${node} `))
+    );
+  }
+
   /** Returns the invariant that the loss of a message breaks, if any. Both nodes must still run, and have met again. */
   invariantBrokenByLoss(sender: NodeId, receiver: NodeId, sentAtMs: number): string | undefined {
     if (!this.wasBrokenSince(sender, receiver, sentAtMs)) return INVARIANT_NOTHING_IS_LOST;

@@ -45,6 +45,8 @@ interface Subscriber {
   readonly owedBroadcasts: OwedBroadcasts;
   /** How many missed messages were reported to the subscriber. */
   missedMessageCount: number;
+  /** Further reports of exactly one, which a listener gets both for a dropped message and after a gap. */
+  unsureMissedCount: number;
 }
 
 interface OpenSubscription {
@@ -235,17 +237,22 @@ export class PubSubChecker {
     for (const subscriber of this.#topicSubscribers) {
       this.#checkNoMessageLost(subscriber);
       // It is not known which messages a full mailbox has dropped.
-      if (this.#isSubscriberAlive(subscriber) && subscriber.missedMessageCount === 0)
+      const hasFullMailboxes = programs.some(
+        ({ node }) => node.id === subscriber.nodeId && node.stats().messages.mailboxFull > 0,
+      );
+      const mayHaveDropped =
+        subscriber.missedMessageCount > 0 || (subscriber.unsureMissedCount > 0 && hasFullMailboxes);
+      if (this.#isSubscriberAlive(subscriber) && !mayHaveDropped)
         subscriber.owedBroadcasts.checkAtEndOfRun(subscriber.id, subscriber.receiveCountByMessage);
     }
     for (const { node, simulatedNode } of programs) {
-      const reported = this.#topicSubscribers
-        .filter((subscriber) => subscriber.simulatedNode === simulatedNode)
-        .reduce((sum, { missedMessageCount }) => sum + missedMessageCount, 0);
+      const subscribers = this.#topicSubscribers.filter((each) => each.simulatedNode === simulatedNode);
+      const reported = subscribers.reduce((sum, { missedMessageCount }) => sum + missedMessageCount, 0);
+      const unsure = subscribers.reduce((sum, { unsureMissedCount }) => sum + unsureMissedCount, 0);
       const { mailboxFull } = node.stats().messages;
       if (
         reported > mailboxFull ||
-        (reported < mailboxFull && !this.#nodesThatMayDropMessages.has(simulatedNode))
+        (reported + unsure < mailboxFull && !this.#nodesThatMayDropMessages.has(simulatedNode))
       )
         this.#runRecorder.reportViolation(
           "missed counts match dropped messages",
@@ -287,7 +294,9 @@ export class PubSubChecker {
     const key = broadcastMessageId(sent);
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.recordTraceEvent(subscriber.id, `hears ${key} in ${sent.topic}`);
-    subscriber.missedMessageCount += missed;
+    const mayBeGap =
+      missed === 1 && subscriber.pid === undefined && record.contacts.mayHaveHadGap(subscriber.nodeId);
+    subscriber[mayBeGap ? "unsureMissedCount" : "missedMessageCount"] += missed;
     if (missed > 0) this.#checkMissedMessageCount(subscriber, sent);
     const times = (subscriber.receiveCountByMessage.get(key) ?? 0) + 1;
     subscriber.receiveCountByMessage.set(key, times);
@@ -370,7 +379,7 @@ export class PubSubChecker {
         record.recordCoverage("a fault loses a broadcast");
       else lost.push(`${broadcastMessageId(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
-    if (lost.length > subscriber.missedMessageCount)
+    if (lost.length > subscriber.missedMessageCount + subscriber.unsureMissedCount)
       record.reportViolation(
         "no broadcast is lost without faults",
         `${lost.join("; ")}: to ${subscriber.id}, whose missed count is ${subscriber.missedMessageCount}`,
@@ -444,6 +453,7 @@ export class PubSubChecker {
       expectedDeliveries: [],
       owedBroadcasts: new OwedBroadcasts(this.#runRecorder, this.#deliveryChecker, node),
       missedMessageCount: 0,
+      unsureMissedCount: 0,
     };
     this.#topicSubscribers.push(subscriber);
     return subscriber;

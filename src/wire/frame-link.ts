@@ -1,5 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
-import { tagOf } from "./flow-messages.ts";
+import { tagOf } from "./link-header.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
 
 /** Frames with user messages between this node and one peer. It lasts until this node declares the peer down. */

@@ -113,6 +113,12 @@ export class OutgoingFrame {
     this.segments = segments;
   }
 
+  /** Like `pack`, but takes the bytes from the frame as it was sent. Its messages can then be collected while it is kept. */
+  packFrom(sent: Uint8Array, bodyStart: number): void {
+    if (this.segments.every((segment) => "stream" in segment && segment.stream.family === REPEATED_FAMILY))
+      this.segments = [sent.subarray(bodyStart, bodyStart + this.bytes)];
+  }
+
   /** Returns an unsent copy for another destination. */
   copyFor(route: Route): OutgoingFrame {
     const copy = new OutgoingFrame(route);

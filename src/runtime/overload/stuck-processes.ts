@@ -11,6 +11,8 @@ interface Waiting {
   /** Since when it has waited for an `async` handler, and could start no message. */
   readonly blockedSinceMs: number | undefined;
   readonly queuedBytes: number;
+  /** The part of that which is not counted for other mailboxes too. */
+  readonly ownShare: number;
   dropOldest(keptBytes: number): void;
 }
 
@@ -38,7 +40,7 @@ export class StuckProcesses {
     const { bytes, forLongQueue } = this.#inbound;
     const allowedBytes = bytes * (forLongQueue > 0 ? KEPT_SHARE.normally : KEPT_SHARE.inFullMemory);
     const holdTooMuch = (): boolean =>
-      sumOf(stuck, ({ queuedBytes }) => Math.min(queuedBytes, keptBytes)) > allowedBytes;
+      sumOf(stuck, ({ ownShare, queuedBytes }) => ownShare * Math.min(queuedBytes, keptBytes)) > allowedBytes;
     while (holdTooMuch()) {
       keptBytes /= 2;
       for (const process of stuck) process.dropOldest(keptBytes);

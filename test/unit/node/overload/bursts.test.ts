@@ -155,3 +155,16 @@ test("a stuck reader of a topic gives way to another's burst", () =>
     await expect(stuck.next()).rejects.toMatchObject({ limit: "watchBytes" });
     expect(await healthy.next()).toMatchObject({ value: 0 });
   }));
+
+test("slow members that share a backlog keep it beside another's flood", () =>
+  run({ inboundBytes: 2_000_000 }, async (sim, node) => {
+    const members = Array.from({ length: 20 }, gated);
+    for (const { handler } of members) node.groups.join("rows", node.spawn(handler));
+    repeat(20, () => node.groups.publish("rows", KB_10));
+    await sim.sleep(100);
+    const flooded = node.spawn(() => undefined);
+    repeat(300, () => node.send(flooded, KB_10));
+    for (const { open } of members) open();
+    await sim.sleep(100);
+    expect(members.map(({ seen }) => seen)).toEqual(Array(20).fill({ handled: 20, missed: 0 }));
+  }));

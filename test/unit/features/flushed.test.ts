@@ -78,3 +78,41 @@ test.each(["service", "object"] as const)(
       { logger },
     ),
 );
+
+test("flushed() waits for sends that a draining host has sent back", () =>
+  onThreeNodes(
+    async ([sender, leaving, next], sim) => {
+      const handled: number[] = [];
+      const Log = defineObject("log", {
+        state: () => 0,
+        onStop() {},
+        calls: { add: (_, entry: number) => void handled.push(entry) },
+      });
+      leaving.host(Log);
+      await sender.object(Log, "a").add(0);
+      setTimeout(() => next.host(Log), 1_500);
+      const drained = leaving.drain();
+      await sim.sleep(0);
+      for (const entry of [1, 2]) {
+        RECEIVERS.object.send(sender, entry);
+        await sim.sleep(30);
+      }
+      await sender.flushed();
+      await sender.stop();
+      await drained;
+      await sim.sleep(5_000);
+      expect(handled).toEqual([0, 1, 2]);
+    },
+    { logger },
+  ));
+
+test("flushed() outlasts a frozen receiver that takes long to become suspect", () =>
+  onThreeNodes(
+    async ([sender, receiver], sim) => {
+      const { pid } = receiver.spawn(() => undefined);
+      sim.pause(receiver);
+      sender.send(pid, 1);
+      await expect(sender.flushed()).resolves.toBeUndefined();
+    },
+    { logger, failureDetection: { suspectAfterMs: 10_000 } },
+  ));

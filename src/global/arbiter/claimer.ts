@@ -9,7 +9,7 @@ import { CLAIMS_PER_TIMEOUT, MAX_UNKNOWN_HOLDERS } from "../limits.ts";
 import type { ClaimMessage } from "../messages.ts";
 import { type EntryRef, pidOf } from "../table/name-entry.ts";
 import type { Superseded } from "../table/name-ops.ts";
-import type { Taker } from "../table/takeover.ts";
+import { laterOf, type Taker } from "../table/takeover.ts";
 import type { Arbiter } from "./arbiter.ts";
 import type { ArbiterMembership } from "./arbiter-membership.ts";
 
@@ -173,7 +173,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
       case "granted":
         open.grantCount += 1;
         open.current = open.current.length === 0 ? message.current : [...open.current, ...message.current];
-        open.taker = message.taker ?? open.taker;
+        open.taker = laterOf(open.taker, message.taker);
         // An active arbiter knows every name that was granted without it, so the remaining arbiters need not be asked.
         if (this.#membership.isActive(from)) this.#complete(open, nowMs);
         else this.#askNext(open, nowMs);

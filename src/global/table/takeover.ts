@@ -13,14 +13,18 @@ function compare(left: Takeover, right: Takeover): number {
   return compareText(left.stamp, right.stamp) || compareText(left.caller, right.caller);
 }
 
+export function laterOf(left: Taker | undefined, right: Taker | undefined): Taker | undefined {
+  return left === undefined || (right !== undefined && compare(right.takeover, left.takeover) > 0)
+    ? right
+    : left;
+}
+
 /** Returns the holder with the latest call, of `known` and these entries. */
 export function latestTaker(entries: readonly NameEntry[], known?: Taker): Taker | undefined {
   let latest = known;
-  for (const entry of entries) {
-    const { takeover } = entry;
-    if (takeover !== undefined && (latest === undefined || compare(takeover, latest.takeover) > 0))
-      latest = { pid: pidOf(entry), takeover };
-  }
+  for (const entry of entries)
+    if (entry.takeover !== undefined)
+      latest = laterOf(latest, { pid: pidOf(entry), takeover: entry.takeover });
   return latest;
 }
 

@@ -154,3 +154,21 @@ test("reregister replaces a singleton whose node is away", () =>
     await sim.settle();
     expect(c.names.whereis("job")?.pid).toBe(pid);
   }));
+
+test.each([1_500, 2_500, 6_000])(
+  "a reregister made %i ms before a reconnect yields to a later one",
+  (awayMs) =>
+    onThreeNodes(async ([a, b, c], sim) => {
+      const [first, former, next] = [connect(b), connect(a), connect(c)];
+      await takeAll(b, first);
+      await sim.settle();
+      sim.disconnect(a);
+      const earlier = takeAll(a, former);
+      await sim.sleep(awayMs / 2);
+      const later = takeAll(c, next);
+      await sim.sleep(awayMs / 2);
+      sim.reconnect(a);
+      await Promise.all([earlier, later]);
+      await expectTakeover(sim, former, next);
+    }),
+);

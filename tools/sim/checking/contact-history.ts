@@ -46,12 +46,15 @@ export class ContactHistory {
     return Math.max(this.#contactOf(receiver, sender).gapAtMs, this.#resyncAtMs.get(receiver) ?? NEVER);
   }
 
-  /** True if the node has been told of any gap, or may have been before its watch began. */
+  /** True if the node has been told of any gap, or may have been before its watch began, or is about to be. */
   mayHaveHadGap(node: NodeId): boolean {
     return (
       !this.#watchedSinceMs.has(node) ||
       this.#resyncAtMs.has(node) ||
-      [...this.#contacts].some(([key, { gapAtMs }]) => gapAtMs !== NEVER && key.startsWith(`${node} `))
+      [...this.#contacts].some(
+        ([key, { downUntilMs, gapAtMs }]) =>
+          Math.max(downUntilMs, gapAtMs) !== NEVER && key.startsWith(`${node} `),
+      )
     );
   }
 

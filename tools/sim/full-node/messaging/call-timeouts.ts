@@ -292,8 +292,12 @@ export class CallTimeoutChecker {
     if (error instanceof CallCircleError) this.#checkDeadlockWasReal(index, call);
     if (!(error instanceof CallFailedError)) return;
     const { plannedCall, hasHandlerStarted } = call;
-    const { network } = this.#runRecorder.cluster;
-    if (hasHandlerStarted && plannedCall.answerBytes >= network.maxPayload / 2)
+    const { cluster, plan } = this.#runRecorder;
+    // A node that starts widens the bus again, perhaps while this error is on its way.
+    const narrowed = plan.faults.flatMap((fault) =>
+      fault.kind === "narrow" && fault.atMs <= cluster.nowMs ? [fault.bytes] : [],
+    );
+    if (hasHandlerStarted && plannedCall.answerBytes >= Math.min(cluster.network.maxPayload, ...narrowed) / 2)
       this.#runRecorder.recordCoverage("an answer is too large for the bus");
     else
       this.#runRecorder.reportViolation(

@@ -300,7 +300,12 @@ export class MessageDeliveryChecker {
     const [sender, receiver] = [nodeOfPid(from), nodeOfPid(receiverPid)];
     const isFaulty = this.mayHaveBeenLost(sender, receiver, sentAtMs);
     // In a fault, the sender may learn of a leave at any later time.
-    const leftSinceMs = isFaulty ? 0 : sentAtMs - TOLERATED_MESSAGE_LOSS_PERIOD_MS;
+    // So it may after an outage of the bus, which loses no message but delays the tables.
+    const wasCutOff = record.wasAffectedByFault(sentAtMs - MAX_FAILURE_DETECTION_MS, sentAtMs, [
+      nameOfNode(sender),
+      nameOfNode(receiver),
+    ]);
+    const leftSinceMs = isFaulty || wasCutOff ? 0 : sentAtMs - TOLERATED_MESSAGE_LOSS_PERIOD_MS;
     const leftAtMs = this.#groupLeaveTimesMs.get(`${publishedToGroup} ${receiverPid}`);
     if (!this.#isProcessRunning(receiverPid) || (leftAtMs !== undefined && leftAtMs >= leftSinceMs)) return;
     const what = `${sequenceNumber} of ${from} to ${receiverPid}, sent at ${sentAtMs.toFixed(1)} ms by ${nameOfNode(sender)}`;

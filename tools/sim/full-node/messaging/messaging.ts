@@ -1,4 +1,4 @@
-import { TimeoutError } from "../../../../src/kernel/errors/errors.ts";
+import { CallCircleError, TimeoutError } from "../../../../src/kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../../../src/kernel/ids.ts";
 import { isLostCall } from "../../../../src/runtime/calls/lost-calls.ts";
 import type { PlannedOperation } from "../../plans/plan.ts";
@@ -147,7 +147,7 @@ export class MessagingOperationRunner {
       return pid === undefined || pid === from ? [] : [pid];
     });
     if (from === undefined || new Set(addresses).size !== addresses.length) return;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#testApps;
+    const { callTimeoutChecker, deliveryChecker: delivery, promiseTracker: promises } = this.#testApps;
     const numbered = delivery.createNextMessage(from);
     const { nowMs } = this.#runRecorder.cluster;
     const wasKnown = new Set(node.nodes().map(({ id }) => id));
@@ -168,10 +168,13 @@ export class MessagingOperationRunner {
           if (replies.length > 0 && failures.length > 0)
             this.#runRecorder.recordCoverage("a multicall partly fails");
           for (const pid of addresses) {
-            const timeout = failures.find((failure) => failure.to === pid)?.error;
+            const error = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
-              (timeout instanceof TimeoutError &&
-                this.#testApps.callTimeoutChecker.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
+              (error instanceof TimeoutError &&
+                callTimeoutChecker.wasCalleeBusy(pid, nowMs, error.timeoutMs)) ||
+              // Both processes are in long handlers, and each has a call open to the other.
+              (error instanceof CallCircleError &&
+                [pid, from].every((each) => callTimeoutChecker.wasCalleeBusy(each, nowMs, 0))) ||
               shouldHandlerThrowOnMessage(numbered.number) ||
               !this.#testApps.isProcessRunning(pid) ||
               !wasKnown.has(nodeOfPid(pid)) ||

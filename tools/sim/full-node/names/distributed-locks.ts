@@ -120,9 +120,15 @@ export class DistributedLockChecker {
     const { plannedRequest, requestingApp } = claim;
     const { node } = requestingApp;
     // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
+    // And a repeated claim of the same process updates the metadata.
     const hasExpectedMeta =
-      meta === claim.registrationMetadata ||
-      this.#testApps.conflictResolverChecker.isLatestConflictWinner(name, pid, meta);
+      this.#lockRequests.some(
+        (each) =>
+          each.pid === pid &&
+          each.plannedRequest.name === name &&
+          each.registrationMetadata === meta &&
+          (each === claim || each.state !== "cancelled"),
+      ) || this.#testApps.conflictResolverChecker.isLatestConflictWinner(name, pid, meta);
     if (name !== plannedRequest.name || pid !== claim.pid || !hasExpectedMeta)
       this.#runRecorder.reportViolation(
         "a registration matches its request",

@@ -38,6 +38,7 @@ export class ConflictResolverChecker {
   readonly #transferTargets = new Set<string>();
   #nameRequestCount = 0;
   #resolvedConflictCount = 0;
+  readonly #lastTakeoverByName = new Map<string, number>();
   /** The winner and metadata of the last verdict on each name. */
   readonly #lastWinnerByName = new Map<
     string,
@@ -91,6 +92,8 @@ export class ConflictResolverChecker {
     const isPerName = mayChoose && this.#nameRequestCount % 2 === 0;
     const resolverId = isPerName ? this.#nameRequestCount : undefined;
     const key = `${name} ${pid}`;
+    const request = this.#nameRequestCount;
+    if (how === "takeover") this.#lastTakeoverByName.set(name, request);
     if (how === "transfer") this.#transferTargets.add(key);
     if (isPerName) this.#nameByResolverId.set(resolverId, name);
     const allowedResolvers = new Set(this.#allowedResolverIdsByRegistration.get(key)).add(resolverId);
@@ -100,7 +103,13 @@ export class ConflictResolverChecker {
       // From now on only this resolver is valid, unless another request for the name was made in the meantime.
       onGranted: () => {
         this.recordWrite(name);
-        if (isPerName && this.#allowedResolverIdsByRegistration.get(key) === allowedResolvers)
+        // A takeover that yields to a later one changes nothing.
+        const mayHaveYielded = how === "takeover" && this.#lastTakeoverByName.get(name) !== request;
+        if (
+          isPerName &&
+          !mayHaveYielded &&
+          this.#allowedResolverIdsByRegistration.get(key) === allowedResolvers
+        )
           this.#allowedResolverIdsByRegistration.set(key, new Set([resolverId]));
       },
     };

@@ -207,8 +207,8 @@ export class RandomPage {
   #handles(topic: string) {
     const params = { code: this.#codes.get(topic) ?? "a" };
     return topic.startsWith("room:")
-      ? { room: this.#client.channel(topic, params, { rejoin: true }) }
-      : { counter: this.#client.live(topic, params, { rejoin: true }) };
+      ? { room: this.#client.channel(topic, params) }
+      : { counter: this.#client.live(topic, params) };
   }
 
   #mount(topic: string): void {

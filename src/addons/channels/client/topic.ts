@@ -17,8 +17,8 @@ export abstract class Topic implements Member, Joiner {
   /** What the application gets. */
   abstract readonly handle: object;
   abstract readonly isRoom: boolean;
-  /** True if new parameters replace a successful join. Otherwise pages that pass the time at each render would never stay joined. */
-  rejoins = false;
+  /** True if new parameters replace a successful join. */
+  rejoins = true;
   protected readonly connection: Connection;
   /** The next join, or the timeout of the current one. */
   protected readonly joinTimer = new Timer();

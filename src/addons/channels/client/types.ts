@@ -63,8 +63,8 @@ export type Live<R> = R extends { value: infer V; calls: infer C }
 /** The options of `client.live`. */
 export interface HandleOptions {
   /**
-   * If true, a joined handle joins again when its parameters change. A room without history may miss broadcasts meanwhile.
-   * Default: false.
+   * A joined handle joins again when its parameters change, and a room without history may miss broadcasts meanwhile. Pass
+   * false for parameters that only the next join needs, such as a ticket or the time. Default: true.
    */
   rejoin?: boolean | undefined;
 }
@@ -116,7 +116,7 @@ export interface Client<App extends { routes: { topic: string } }> {
    * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
    * the last. A refused handle asks again at a new listener or a new connection.
    *
-   * @param params given to the server's `join`, from the next join on. If they have changed, a refused handle asks again
+   * @param params given to the server's `join`. If they have changed, the handle joins again
    * @throws TypeError if `recent` is not a whole number from 0
    */
   channel<T extends App["routes"]["topic"]>(

@@ -16,19 +16,11 @@ const EXPECTED = 'a list of origins such as "https://example.com", "//example.co
 /** The values of `Sec-Fetch-Mode` for images, scripts, frames and links. Such requests have cookies, but no `Origin`. */
 const UNREADABLE_MODES = new Set<unknown>(["no-cors", "navigate"]);
 
-export type OriginVerdict =
-  /** `origins` names the page. Only such a page may poll with cookies from another origin. */
-  | "listed"
-  | "allowed"
-  /** Allowed by default, but the page has no TLS while the request has. Anybody on the network can forge such a page. */
-  | "insecure"
-  | "refused";
+/** `listed` means that `origins` names the page. Only such a page may poll with cookies from another origin. */
+export type OriginVerdict = "listed" | "allowed" | "refused";
 
-export const ORIGIN_WARNINGS: Partial<Record<OriginVerdict, string>> = {
-  refused: "A page of another origin was refused. To allow it, list it in `origins`.",
-  insecure:
-    "A page without TLS connected over TLS. To refuse such pages, list your https origin in `origins`.",
-};
+export const REFUSED_ORIGIN_WARNING =
+  "A page of another origin was refused. To allow it, list it in `origins`.";
 
 export type OriginCheck = (request: Pick<IncomingMessage, "headers" | "socket">) => OriginVerdict;
 
@@ -47,9 +39,15 @@ export function originCheck(origins?: readonly string[]): OriginCheck {
     }
     // The scheme cannot be required to match: behind a proxy, the request's own is not the one that the browser used.
     if (!isOriginOf(origin, headers.host)) return "refused";
-    const hasTls = Reflect.get(socket, "encrypted") === true || headers["x-forwarded-proto"] === "https";
-    return hasTls && origin.startsWith("http:") ? "insecure" : "allowed";
+    // Anybody on the network can forge a page without TLS.
+    return origin.startsWith("http:") && hasTls({ headers, socket }) ? "refused" : "allowed";
   };
+}
+
+/** Of several proxies, the first is the one that the browser has reached. */
+function hasTls({ headers, socket }: Parameters<OriginCheck>[0]): boolean {
+  const scheme = headers["x-forwarded-proto"] ?? /^[^,]*\bproto="?(\w+)/i.exec(headers.forwarded ?? "")?.[1];
+  return Reflect.get(socket, "encrypted") === true || /^(https|wss)\b/i.test(String(scheme));
 }
 
 function isListed(origin: string, listed: readonly AllowedOrigin[]): boolean {

@@ -59,6 +59,25 @@ test("a long-polling client can reconnect with a new token after a refused login
   }
 });
 
+test.each(["Bearer s3cret", "???>>>", "鍵 100%\n"])(
+  "the token %j arrives unchanged, and not in the URL",
+  async (token) => {
+    await using fixture = await ChannelsFixture.open();
+    const seen: unknown[] = [];
+    const { url } = await fixture.start({
+      connect({ params, token }) {
+        seen.push({ params: { ...params }, token });
+        return { id: "ann" };
+      },
+    });
+    const direct = connect(url, { transport: WebSocket, token: () => token });
+    onTestFinished(direct.close);
+    for (const client of [direct, blockedClient(url, { token: () => token }).client])
+      await client.channel("room:1").push("echo", {});
+    expect(seen).toEqual(Array(2).fill({ params: {}, token }));
+  },
+);
+
 test("the browser client discards events queued offline if it reconnects as a different user", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start({ connect: ({ token = "" }) => ({ id: token.slice(0, 3) }) });

@@ -103,10 +103,16 @@ describe("origins", () => {
     },
   );
 
-  test("the WebSocket origin check allows https but not http behind a TLS proxy", () => {
-    const from = (origin: string) =>
-      verdictOf(undefined, { origin, host: HOST, "x-forwarded-proto": "https" });
-    expect([from(`https://${HOST}`), from(`http://${HOST}`)]).toEqual(["allowed", "insecure"]);
+  test.each([
+    [{ "x-forwarded-proto": "https" }, "refused"],
+    [{ "x-forwarded-proto": "https, http" }, "refused"],
+    [{ "x-forwarded-proto": "wss" }, "refused"],
+    [{ forwarded: "for=192.0.2.1;proto=https, for=10.0.0.1;proto=http" }, "refused"],
+    [{ "x-forwarded-proto": "http, https" }, "allowed"],
+    [{}, "allowed"],
+  ])("behind a proxy that sends %j, an http page is %s", (headers, verdict) => {
+    const from = (origin: string) => verdictOf(undefined, { origin, host: HOST, ...headers });
+    expect([from(`https://${HOST}`), from(`http://${HOST}`)]).toEqual(["allowed", verdict]);
   });
 
   test.each(["", "a.example", "https://", "https://a.example/path", "https://*", "https://a.*.b"])(

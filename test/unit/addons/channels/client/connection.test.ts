@@ -75,7 +75,11 @@ test("each connection attempt gets a fresh token, even after token() throws or h
   expect(first.protocols).toEqual(["phoenix", `base64url.bearer.phx.${btoa("ann")}`]);
   first.close();
   const second = await accept();
-  expect([second.protocols, new URL(second.url).searchParams.get("token")]).toEqual([undefined, "zoë?"]);
+  expect(second.protocols).toEqual([
+    "phoenix",
+    `base64url.bearer.phx.${btoa("zo%C3%AB%3F").replace("=", "")}`,
+  ]);
+  expect(second.url).not.toContain("zo");
 });
 
 test("closing the client while it waits for an auth token leaves no socket or timer", async () => {

@@ -36,7 +36,7 @@ test.each([
     const room = client.channel("a");
     room.subscribe(ignore);
     const socket = await accept({ limits: LIMITS });
-    client.channel("a", params, { rejoin: true });
+    client.channel("a", params);
     await advance(5_000);
     expect(room.get()).toEqual({ status: "refused", reason: expect.stringMatching(reason) });
     expect(socket.frames.map(({ event }) => event)).toEqual(["phx_join", "phx_leave"]);

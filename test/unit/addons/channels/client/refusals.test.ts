@@ -149,7 +149,7 @@ test("an application event named 'refused' is not mistaken for the server's refu
 
 test("the browser client waits for pending replies before rejoining a channel with new parameters", async () => {
   const { client, accept } = scripted();
-  const room = client.channel("a", { code: 1 }, { rejoin: true });
+  const room = client.channel("a", { code: 1 });
   const shown = vi.fn();
   room.subscribe(shown);
   const socket = await accept();
@@ -169,7 +169,7 @@ test("the browser client waits for pending replies before rejoining a channel wi
 
 test("re-rendering two components with conflicting parameters for one channel causes no rejoin", async () => {
   const { client, accept } = scripted();
-  const render = () => [1, 2].map((code) => client.channel("a", { code }, { rejoin: true }));
+  const render = () => [1, 2].map((code) => client.channel("a", { code }));
   render()[0]?.subscribe(ignore);
   const socket = await accept();
   render();
@@ -177,10 +177,10 @@ test("re-rendering two components with conflicting parameters for one channel ca
   expect(socket.frames).toHaveLength(1);
 });
 
-test("changing channel parameters on every render causes no rejoin by default", async () => {
+test("changing channel parameters on every render causes no rejoin with rejoin: false", async () => {
   const { client, accept, attempt } = scripted();
   let renders = 0;
-  const render = () => client.channel("a", { renders: ++renders });
+  const render = () => client.channel("a", { renders: ++renders }, { rejoin: false });
   const room = render();
   room.subscribe(() => void Promise.resolve().then(render));
   const socket = await accept();
@@ -203,7 +203,7 @@ test("changing channel parameters on every render causes no rejoin by default", 
 test("the browser client ends up joined with the latest parameters after rapid changes", async () => {
   const { client, accept } = scripted();
   let step = 0;
-  const render = () => client.channel("a", { step }, { rejoin: true });
+  const render = () => client.channel("a", { step });
   render().subscribe(() => void Promise.resolve().then(render));
   const socket = await accept();
   while (step < 500) {
@@ -218,7 +218,7 @@ test("the browser client ends up joined with the latest parameters after rapid c
 
 test("the browser client still sends a queued event after the channel's parameters are changed and changed back", async () => {
   const { client, accept } = scripted();
-  const room = client.channel("a", { code: 1 }, { rejoin: true });
+  const room = client.channel("a", { code: 1 });
   void failure(room.push("slow", {}));
   const socket = await accept();
   void failure(client.channel("a", { code: 2 }).push("say", {}));
@@ -333,7 +333,7 @@ test.each([
   "the browser client leaves a channel on unsubscribe, even if its attempt to rejoin %s",
   async (_label, { isAnswered }) => {
     const { client, accept } = scripted();
-    const stop = client.channel("a", { code: 1 }, { rejoin: true }).subscribe(ignore);
+    const stop = client.channel("a", { code: 1 }).subscribe(ignore);
     const socket = await accept();
     client.channel("a", { code: 2 });
     await advance(0);

@@ -15,11 +15,16 @@ interface HandleSettings extends Pick<Invocation, "service" | "key" | "meta" | "
 
 /** Makes the calls of one service handle. A program that passes `meta` creates one for each request. */
 export class ServiceTarget implements HandleTarget {
+  /** True if a method that was still running has made this handle. It must not carry that caller's `meta` into a later call. */
+  readonly #endsWithParent: boolean;
+
   constructor(
     private readonly client: ServiceClient,
     private readonly drainCheck: () => Invocation["isNeededInDrain"],
     private readonly settings: HandleSettings,
-  ) {}
+  ) {
+    this.#endsWithParent = settings.parent?.hasEnded === false;
+  }
 
   get hasDefinition(): boolean {
     return hasDefinition(this.settings.type);
@@ -36,7 +41,20 @@ export class ServiceTarget implements HandleTarget {
     const timeoutMs = Number.isFinite(leftMs) ? uncapTimeout(Math.max(1, leftMs)) : wait.timeoutMs;
     const isNeededInDrain = parent === undefined ? this.drainCheck() : () => true;
     const { signal } = wait;
-    const invocation = { service, method, kind, args, key, timeoutMs, signal, isNeededInDrain, parent, meta };
+    const isOutdated = this.#endsWithParent && parent?.hasEnded;
+    const invocation = {
+      service,
+      method,
+      kind,
+      args,
+      key,
+      timeoutMs,
+      signal,
+      isNeededInDrain,
+      parent,
+      meta,
+      isOutdated,
+    };
     if (kind === undefined) return this.client.callOrStream(invocation);
     return kind === "streams" ? this.client.stream(invocation) : this.client.call(invocation);
   }

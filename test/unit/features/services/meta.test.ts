@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { defineService, type ServiceContext } from "../../../../src/index.ts";
+import { defineService, type ServiceContext, type ServiceHandle } from "../../../../src/index.ts";
 import { collect, ServiceCluster } from "./cluster.ts";
 
 const Echo = defineService("echo", {
@@ -129,4 +129,29 @@ test("context.service throws if the fields that around assigns are too large tog
     },
   });
   expect((await cluster.failure(cluster.caller.service(Echo).meta())).message).toContain("metadataBytes");
+});
+
+test("a handle that is kept beyond its method carries no meta into later calls", async () => {
+  const cluster = new ServiceCluster("kept");
+  await cluster.open("a", () => Echo);
+  let first: ServiceContext | undefined;
+  let kept: ServiceHandle<typeof Echo> | undefined;
+  const Front = defineService("front", {
+    calls: {
+      pass(context) {
+        first ??= context;
+        kept ??= context.service(Echo, { timeoutMs: 1_000 });
+        return kept.meta();
+      },
+    },
+  });
+  await cluster.add("front", Front);
+  const pass = (tenant: string) => cluster.until(cluster.caller.service(Front, { meta: { tenant } }).pass());
+  expect(await pass("acme")).toEqual({ tenant: "acme" });
+  await expect(pass("globex")).rejects.toMatchObject({ cause: { code: "INVALID_ARGUMENT" } });
+  await expect(cluster.until(collect((kept ?? expect.unreachable()).metas()))).rejects.toThrow(
+    "context.service()",
+  );
+  // Work that goes on after its method asks for a handle again.
+  expect(await cluster.until(Promise.resolve(first?.service(Echo).meta()))).toEqual({ tenant: "acme" });
 });

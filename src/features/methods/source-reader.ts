@@ -45,7 +45,9 @@ export class SourceReader {
   async read(iterable: unknown, site: CallbackSite): Promise<boolean> {
     const { callbacks, clock, runQueue } = this.#core;
     if (!isIterable(iterable))
-      throw new TypeError(`${this.#sink.sourceName} must be a generator, or return an iterable.`);
+      throw new TypeError(
+        `${this.#sink.sourceName} must be a generator, or return an iterable. ${WRAP_HINT}.`,
+      );
     const iterator = iteratorOf(iterable);
     let stopped: Promise<unknown> | undefined;
     const stop = (): Promise<unknown> => (stopped ??= (async () => iterator.return?.())());
@@ -103,11 +105,14 @@ export class SourceReader {
   }
 }
 
-/** False for a string, whose characters are rarely the intended items. */
+export const WRAP_HINT = "Put a string or a Buffer into an array";
+
+/** False for a string or typed array, whose characters or numbers are rarely the intended items. */
 export function isIterable(value: unknown): boolean {
   const source = Object(value) as Partial<ReadableStream & Iterable<unknown>>;
   return (
     typeof value !== "string" &&
+    !ArrayBuffer.isView(value) &&
     typeof (source.getReader ?? source[Symbol.asyncIterator] ?? source[Symbol.iterator]) === "function"
   );
 }

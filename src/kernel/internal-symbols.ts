@@ -16,6 +16,8 @@ export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 /** A method of a node: see `startingServicesOf`. */
 export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
+/** A method of a node: see `isOffBus`. */
+export const OFF_BUS = Symbol.for("rollcall.offBus");
 /** A method of a node: see `api/went-away.ts`. */
 export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
@@ -125,6 +127,11 @@ export async function confirmWatch(watch: object): Promise<boolean> {
 /** Returns the message of the error with which a read has refused the watch. */
 export function refusalOf(watch: object): string | undefined {
   return (watch as { [REFUSAL]?: string })[REFUSAL];
+}
+
+/** True while the node has no connection to the bus. */
+export function isOffBus(node: object): boolean {
+  return (node as { [OFF_BUS]?: () => boolean })[OFF_BUS]?.() ?? false;
 }
 
 /** Returns the services that have an instance on this node whose `ready` check has never succeeded. */

@@ -6,7 +6,7 @@ import { systemClock } from "../web/system-clock.ts";
 import { LazyJoin } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
-import type { AdapterStats } from "./mesh.ts";
+import { type AdapterStats, isAnswered } from "./mesh.ts";
 import type { Flags } from "./operations.ts";
 import { type RefusalReason, roomsOf, type Session } from "./session.ts";
 
@@ -152,12 +152,12 @@ export class RollcallAdapter extends Adapter {
         const own = adapter === this ? packet : { ...packet };
         super.broadcastWithAck.call(adapter, own, options, (clients) => (local += clients), ack);
       }
-      // The last count is held back until the remote answers are known, so that the clients of a dead server are not waited for.
+      // The last count is held back until the remote answers are known. Without it, Socket.IO reports a timeout.
       if (request === undefined) count(local);
       request?.done
-        .then(({ waiting }) => {
+        .then((done) => {
           // A single recipient that is gone times out, since success would feign its answer.
-          if (waiting.size === 0 && !(flags?.expectSingleResponse && local + remote === 0))
+          if (isAnswered(done) && !(flags?.expectSingleResponse && local + remote === 0))
             count(local + remote);
         })
         .catch(this.#hub.settings.onError);
@@ -171,6 +171,12 @@ export class RollcallAdapter extends Adapter {
       : this.#hub.fetchSockets(targetOf(this.#name, options), options.flags?.timeout);
     const local = this.#withTwins().map((adapter) => super.fetchSockets.call(adapter, options));
     return (await Promise.all([...local, remote])).flat();
+  }
+
+  /** Implements `io.allSockets()`. */
+  override async sockets(rooms: Set<string>): Promise<Set<string>> {
+    const sockets = (await this.fetchSockets({ rooms })) as readonly { readonly id: string }[];
+    return new Set(sockets.map(({ id }) => id));
   }
 
   /** Implements `io.socketsJoin()`. */

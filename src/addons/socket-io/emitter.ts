@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { nextMicrotask } from "../../kernel/time/clock.ts";
-import { REQUEST_MS } from "./mesh.ts";
+import { isAnswered, REQUEST_MS } from "./mesh.ts";
 import type { Flags, Target } from "./operations.ts";
 import { type EmitterOptions, parseOptions } from "./options.ts";
 import { Router } from "./router.ts";
@@ -120,8 +120,7 @@ export class EmitterTarget {
       [event, ...args],
       (value) => responses.push(value),
     );
-    if ((await done).waiting.size > 0)
-      throw Object.assign(new TimeoutError("emitWithAck", timeout), { responses });
+    if (!isAnswered(await done)) throw Object.assign(new TimeoutError("emitWithAck", timeout), { responses });
     return responses;
   }
 

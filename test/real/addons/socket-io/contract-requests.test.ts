@@ -53,6 +53,13 @@ describe.concurrent("requests", () => {
     expect(await a.io.except("x").fetchSockets()).toHaveLength(1);
   });
 
+  test("Socket.IO allSockets() lists the sockets of all servers", async () => {
+    const [a, b] = await fixture().pair();
+    const [near, far] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x"])];
+    await fixture().guest(b);
+    expect(await a.io.in("x").allSockets()).toEqual(new Set([near.socket.id, far.socket.id]));
+  });
+
   test("a remote Socket.IO socket can acknowledge, join rooms and be disconnected", async () => {
     const [a, b] = await fixture().pair();
     const guest = await fixture().guest(b);

@@ -58,14 +58,21 @@ describe.concurrent("faults", () => {
     const [lost = expect.unreachable()] = await a.io.except(survivor.socket.id).fetchSockets();
     victim.signal("SIGSTOP");
     const sockets = a.io.timeout(WAIT_TIMEOUT_MS).fetchSockets();
-    const acks = a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("ask");
-    const answers = a.io.serverSideEmitWithAck("ask");
-    const single = expect(lost.timeout(2_000).emitWithAck("ask")).rejects.toThrow("timed out");
+    const acks = a.io
+      .timeout(5_000)
+      .emitWithAck("ask")
+      .catch((error) => error);
+    const answers = a.io.serverSideEmitWithAck("ask").catch((error) => error);
+    const single = lost.timeout(2_000).emitWithAck("ask").catch(String);
     await victim.kill();
     expect((await sockets).map(({ id }) => id)).toEqual([survivor.socket.id]);
-    expect([await acks, await answers]).toEqual([[survivor.socket.id], ["b"]]);
+    expect([await acks, await answers]).toMatchObject([
+      { responses: [survivor.socket.id] },
+      { responses: ["b"] },
+    ]);
+    expect(await a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("ask")).toEqual([survivor.socket.id]);
     expect(adapterOf(a.io).socketCount()).toBe(1);
-    await single;
+    expect(await single).toContain("timed out");
   });
 
   test.for(["shorter", "longer"] as const)(
@@ -128,6 +135,18 @@ describe.concurrent("faults", () => {
     expect(await a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("say", "asked")).toEqual([]);
     await heal();
     expect((await receivedFrom(a, guest)).flat()[0]).toBe("asked");
+  });
+
+  test("a Socket.IO emitWithAck() fails on a server that is off the bus", async () => {
+    const proxy = await fixture().proxy();
+    const [a, b] = await fixture().pair({ busPort: proxy.port, failureDetection: GRACE.longer }, {});
+    await fixture().guest(b);
+    await eventually(() => adapterOf(a.io).socketCount() === 1);
+    proxy.cut();
+    await eventually(() => isAlone(a));
+    await expect(a.io.timeout(200).emitWithAck("ask")).rejects.toThrow("timed out");
+    proxy.heal();
+    await untilServersKnown([a, b]);
   });
 
   test("socketsJoin() and socketsLeave() are buffered for an unreachable Socket.IO server and applied when it returns", async () => {

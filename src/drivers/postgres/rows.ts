@@ -53,6 +53,6 @@ export function recordOf(row: unknown): ObjectRecord | undefined {
 
 export function unexpected(what: string): Error {
   return new Error(
-    `Unexpected result from PostgreSQL: ${what}. Check that the pool passes results on unchanged, and that nothing else writes to the table.`,
+    `Unexpected result from PostgreSQL: ${what}. Check that the pool's Client passes results on unchanged, and that nothing else writes to the table.`,
   );
 }

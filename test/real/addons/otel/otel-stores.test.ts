@@ -8,6 +8,7 @@ import { openTelemetry } from "../../../../src/otel.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { clientWith } from "../../../support/postgres-client.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 
@@ -107,7 +108,6 @@ async function answered<T>(shells: Shells, calls: Promise<T>): Promise<void> {
 
 test("a batch of PostgreSQL saves is traced under the span of one of those saves", async () => {
   const server = await PostgresServer.start();
-  const pool = new pg.Pool({ connectionString: server.url });
   onTestFinished(async () => {
     await pool.end();
     await server[Symbol.asyncDispose]();
@@ -117,13 +117,14 @@ test("a batch of PostgreSQL saves is traced under the span of one of those saves
   const node = await shells.start("a", { telemetry: openTelemetry() });
   const releases: (() => void)[] = [];
   let isHolding = false;
-  const store = postgresObjects({
-    query: (statement) =>
-      spans.within(isHolding ? "save" : statement.text.slice(0, 6), async () => {
-        if (isHolding && releases.length < 2) await new Promise<void>((resolve) => releases.push(resolve));
-        return pool.query(statement);
-      }),
-  });
+  const Client = clientWith((text, send) =>
+    spans.within(isHolding && text.startsWith("UPDATE") ? "save" : text.slice(0, 6), async () => {
+      if (isHolding && releases.length < 2) await new Promise<void>((resolve) => releases.push(resolve));
+      return send();
+    }),
+  );
+  const pool = new pg.Pool({ connectionString: server.url, Client });
+  const store = postgresObjects(pool);
   node.host(Cart, { store });
   const add = (key: string, trace = key) => spans.within(trace, () => node.object(Cart, key).add());
   await answered(shells, Promise.all(["a", "b", "c", "d"].map((key) => add(key, "start"))));

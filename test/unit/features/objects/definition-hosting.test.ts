@@ -53,7 +53,7 @@ test.each<[string, HostReply[], unknown]>([
       watch: vi.fn(),
     },
   } as never;
-  const objects = new Objects(cluster, new Promise(() => undefined));
+  const objects = new Objects(cluster);
   const search = { steps: 1 } as never;
   expect(await objects.probe("box", "x", search)).toBeUndefined();
   void objects.find("box", "x", AbortSignal.abort());

@@ -52,10 +52,6 @@ export class Loader {
     this.#client = client;
   }
 
-  get delayReason(): string | undefined {
-    return this.#client.delayReason?.();
-  }
-
   /**
    * Returns undefined if another node now owns the object or no caller is waiting any more. Waits while the node has no memory
    * for the object.

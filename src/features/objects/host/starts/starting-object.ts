@@ -263,10 +263,8 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     const nowMs = this.#nowMs();
     const hook =
       this.#hook && stillRunningMessage(callbackName(this.id, this.#hook.name), nowMs - this.#hook.sinceMs);
-    const isWaiting = this.backoff === undefined && !isDamage(this.failure);
-    const reason = hook ?? (isWaiting ? this.#context.loader?.delayReason : undefined);
-    const slow = new Error(`The object has not started yet. ${reason ?? "Its store is slow."}`);
-    const cause = reason === undefined ? (this.failure ?? slow) : slow;
+    const slow = new Error(`The object has not started yet. ${hook ?? "Its store is slow."}`);
+    const cause = hook === undefined ? (this.failure ?? slow) : slow;
     const isLeaving = this.#context.isLeaving?.() === true;
     // A store or hook that keeps failing must not hold up a host that leaves. One that is only slow may.
     const givesUp = cause !== slow && !(cause instanceof StoreTimeoutError) && isLeaving;

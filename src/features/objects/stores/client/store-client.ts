@@ -3,7 +3,6 @@ import type { Gauges } from "../../../../kernel/telemetry/gauges.ts";
 import type { Clock } from "../../../../kernel/time/clock.ts";
 import { MissedDeadlines } from "../../../../runtime/overload/missed-deadlines.ts";
 import type { ObjectStore } from "../../store.ts";
-import { hooksOf } from "../hooks.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
 
@@ -28,7 +27,6 @@ export class StoreClient {
   readonly store: ObjectStore;
   /** Knows the node's stalls, which must not count against the store. */
   readonly clock: Clock;
-  readonly delayReason: (() => string | undefined) | undefined;
   readonly loads: StoreQueue;
   readonly saves: StoreQueue;
   readonly searches: StoreQueue;
@@ -48,7 +46,6 @@ export class StoreClient {
     const progress = this.#progress;
     this.store = store;
     this.clock = clock;
-    this.delayReason = hooksOf(store)?.delayReason;
     this.loads = new StoreQueue(clock, progress, {
       storeRequests: limits.storeRequests,
       storeBytes: Math.min(limits.storeBytes, loadBytes),

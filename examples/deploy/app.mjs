@@ -26,7 +26,6 @@ const signalled = new Promise((resolve) => process.on("SIGTERM", resolve).on("SI
 const node = await startNode(optionsFromEnvironment());
 if (!env.DATABASE_URL)
   console.warn("DATABASE_URL is not set, so counts are lost in a crash and when a counter is idle.");
-// Only for Rollcall: other queries could take the connections that objects need.
 const pool = env.DATABASE_URL
   ? new (await import("pg")).default.Pool({ connectionString: env.DATABASE_URL })
   : undefined;

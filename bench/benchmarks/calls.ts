@@ -94,7 +94,7 @@ export const hotObject: Benchmark = {
   ours: objects(
     "calls to one object of another node, which saves to one Redis server",
     ({ node }) => node.object(Counter, "hot").add(),
-    ({ redisUrls: [url = ""] }) => redisObjects(url),
+    ({ redisUrls: [url = ""] }) => redisObjects(url, { mayLoseStates: true }),
   ),
   references: [plainRequest],
 };

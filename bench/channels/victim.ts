@@ -7,15 +7,11 @@ import { until } from "../measuring/arrivals.ts";
 import { createRooms, listen, messageOf } from "./rooms.ts";
 
 process.once("disconnect", () => process.exit(1));
-// The process that started this one has already warned that Redis writes no log.
-process.removeAllListeners("warning").on("warning", (warning) => {
-  if (!warning.message.includes("appendonly")) console.error(warning);
-});
 
 const [row = "", servers = "", redisUrl = ""] = process.argv.slice(2);
 const node = await startNode({ cluster: `bench-${row}`, bus: natsBus({ servers }) });
 const http = createServer();
-const app = createRooms(node, row, redisObjects(redisUrl)).attach(http);
+const app = createRooms(node, row, redisObjects(redisUrl, { mayLoseStates: true })).attach(http);
 await until(() => node.groups.count(`objects:rollcall.history.${row}`) === 2);
 // Logs of earlier rounds may move here, so only a save proves which one this node owns.
 for (let attempt = 0; ; attempt += 1) {

@@ -8,9 +8,8 @@ process.once("disconnect", () => process.exit(1));
 const setup = JSON.parse(process.argv[2] ?? "") as ObjectHostSetup;
 const round = Number(process.argv[3]);
 const node = await startObjectNode(setup, `leaver-${round}`);
-// That the Redis server writes no log is said once, by the process that started this one.
-process.removeAllListeners("warning").on("warning", (warning) => {
-  if (!warning.message.includes("appendonly")) console.error(warning);
+node.host(counterOf(setup, round), {
+  store: redisObjects(setup.redisUrls[0] ?? "", { mayLoseStates: true }),
+  deployment: 1,
 });
-node.host(counterOf(setup, round), { store: redisObjects(setup.redisUrls[0] ?? ""), deployment: 1 });
 process.once("message", () => void node.drain().then(() => process.send?.("drained")));

@@ -51,7 +51,7 @@ const CHECKS: readonly Check[] = [
 /** Runs the checks against new servers. With `flags` for esbuild, it minifies each program first. */
 async function runChecks(title: string, checks: readonly Check[], flags?: readonly string[]): Promise<void> {
   await using nats = await NatsServer.start({ jetstream: true });
-  await using redis = await RedisServer.start();
+  await using redis = await RedisServer.forObjects();
   await using postgres = await PostgresServer.start();
   await using s3 = await S3Server.start();
   // Outside the project, so that a bundle cannot load an installed package.

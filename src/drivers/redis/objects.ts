@@ -1,7 +1,7 @@
 import type { ObjectStore } from "../../features/objects/store.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
-import type { RedisClient } from "./objects/access.ts";
+import type { RedisClient } from "./objects/duplicate.ts";
 import { checkRedisObjects, type RedisObjectsOptions } from "./objects/options.ts";
 import { RedisObjectStore } from "./objects/store.ts";
 
@@ -9,10 +9,11 @@ import { RedisObjectStore } from "./objects/store.ts";
  * Keeps the states of objects on a Redis server. It connects on first use. An idle connection does not keep the program running,
  * so disposing of the store is optional.
  *
- * Redis replicates asynchronously, so a failover can lose acknowledged saves. `docs/redis.md` lists the server requirements.
+ * It refuses a server without `appendonly yes`. Redis replicates asynchronously, so a failover can lose acknowledged saves.
+ * `docs/redis.md` lists the server requirements.
  *
  * @param server a URL, `redis://user:password@host:port/database`, or `rediss://` for TLS. For Sentinel or Redis Cluster, pass a
- * `Redis` or `Cluster` client of `ioredis`, which you connect and close yourself
+ * `Redis` or `Cluster` client of `ioredis`, which you close yourself. The store opens its own connections with its settings
  * @throws InvalidArgumentError that describes the problem without showing any password
  */
 export function redisObjects(

@@ -158,7 +158,11 @@ test.each<Place>([
   ...optionsOf("embeddedBus", rollcall.embeddedBus, "port key"),
   ...optionsOf("jetstreamLeases", jetstreamLeases, `${NATS_OPTIONS} bucket replicas ttlMs`),
   ...optionsOf("redisLeases", (options) => redisLeases(REDIS, options), "tls namespace ttlMs"),
-  ...optionsOf("redisObjects", (options) => redisObjects(REDIS, options), "tls namespace replicas"),
+  ...optionsOf(
+    "redisObjects",
+    (options) => redisObjects(REDIS, options),
+    "tls namespace replicas mayLoseStates",
+  ),
   ...optionsOf(
     "s3Objects",
     merged({ client: { send() {} }, bucket: "b" }, s3Objects),

@@ -38,7 +38,7 @@ beforeAll(async () => {
   const command = findProgram("weed");
   [nats, redis, postgres, weed] = await Promise.all([
     NatsServer.start({ jetstream: true }),
-    RedisServer.start(),
+    RedisServer.forObjects(),
     PostgresServer.start(),
     command === undefined ? undefined : SeaweedFsServer.start(command),
   ]);

@@ -15,7 +15,7 @@ export interface RedisServerOptions {
 export class RedisServer extends ServerProcess {
   readonly #password: string | undefined;
 
-  private constructor(place: ServerPlace, password: string | undefined) {
+  protected constructor(place: ServerPlace, password: string | undefined) {
     super(place);
     this.#password = password;
   }
@@ -23,6 +23,11 @@ export class RedisServer extends ServerProcess {
   static async start(options: RedisServerOptions = {}): Promise<RedisServer> {
     const server = new RedisServer(await placeFor("redis", options.port), options.password);
     return server.begin(options.config);
+  }
+
+  /** Starts a server that logs its writes, as `redisObjects` demands. */
+  static forObjects(): Promise<RedisServer> {
+    return RedisServer.start({ config: "appendonly yes\nappendfsync no" });
   }
 
   get url(): string {

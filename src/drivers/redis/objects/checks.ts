@@ -3,7 +3,7 @@ import { CachedCheck } from "../../../features/objects/stores/cached-check.ts";
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { parseInfo } from "../client/info.ts";
 import type { RedisAccess } from "./access.ts";
-import { RedisFailure } from "./failure.ts";
+import { RedisFailure, unlessForbidden } from "./failure.ts";
 import { INFO, runScript } from "./script.ts";
 
 /** How long a check is cached. `CONFIG SET`, a failover and a slot migration can all change the settings without notice. */
@@ -12,14 +12,16 @@ const VALID_MS = 2_000;
 /** Checks the settings of each server that keeps states. */
 export class ServerChecks {
   readonly #access: RedisAccess;
+  readonly #mayLoseStates: boolean;
   /** One check per object type in a Redis Cluster, and otherwise a single check. */
   readonly #checks = new Map<string, CachedCheck>();
   #isForbidden = false;
   /** The connection on which the last check ran. */
   #connection: unknown;
 
-  constructor(access: RedisAccess) {
+  constructor(access: RedisAccess, mayLoseStates: boolean) {
     this.#access = access;
+    this.#mayLoseStates = mayLoseStates;
   }
 
   /**
@@ -28,7 +30,7 @@ export class ServerChecks {
    */
   ensure(prefix: string, request: StoreRequest): Promise<void> | undefined {
     if (this.#isForbidden) return undefined;
-    const name = this.#access.mayBeCluster ? prefix : "";
+    const name = this.#access.isCluster ? prefix : "";
     const check = getOrCreate(
       this.#checks,
       name,
@@ -41,27 +43,16 @@ export class ServerChecks {
   async #check(prefix: string, request: StoreRequest): Promise<void> {
     const { label } = this.#access;
     const commands = await this.#access.commands();
-    let info: unknown;
-    try {
-      // Prefer a script, because a `Cluster` sends a keyless INFO to any server. Some servers forbid INFO in scripts, so fall
-      // back.
-      info = await runScript(commands, request, INFO, [prefix], []).catch(unlessForbidden);
-      info ??= await commands.command(request, "INFO");
-    } catch (error) {
-      unlessForbidden(error);
-      this.#isForbidden = true;
-      return;
-    }
+    // Prefer a script, because a `Cluster` sends a keyless INFO to any server. Some servers forbid INFO in scripts, so fall back.
+    const info =
+      (await runScript(commands, request, INFO, [prefix], []).catch(unlessForbidden)) ??
+      (await commands.command(request, "INFO").catch(unlessForbidden));
+    this.#isForbidden = info === undefined;
     this.#connection = this.#access.connection;
-    const { refusal, warnings } = assessServer(String(info));
+    const { refusal, warnings } = assessServer(String(info), this.#mayLoseStates);
     if (refusal !== undefined) throw new RedisFailure(`Redis ${label} cannot keep objects. ${refusal}`);
     for (const warning of warnings) this.#access.warn(warning);
   }
-}
-
-function unlessForbidden(error: unknown): undefined {
-  if (error instanceof RedisFailure && error.code === "NOPERM") return undefined;
-  throw error;
 }
 
 /** The oldest supported Redis version. The scripts need effects replication. */
@@ -74,26 +65,29 @@ interface ServerAssessment {
 }
 
 /** Checks a server's `INFO` output for settings that could lose states. */
-export function assessServer(info: string): ServerAssessment {
+export function assessServer(info: string, mayLoseStates = false): ServerAssessment {
   const fields = parseInfo(info);
   const warnings: string[] = [];
   const version = fields.get("redis_version");
   const policy = fields.get("maxmemory_policy");
+  const isLogged = fields.get("aof_enabled");
   let refusal: string | undefined;
   if (version !== undefined && Number.parseInt(version, 10) < OLDEST_VERSION)
     refusal = `It runs Redis ${version}. Upgrade it to ${OLDEST_VERSION}.0 or later.`;
   else if (policy?.startsWith("allkeys-") === true)
     refusal = `It may delete states, because its maxmemory-policy is ${policy}. Set \`maxmemory-policy noeviction\`.`;
-  if (policy === undefined)
+  else if (isLogged === "0" && !mayLoseStates)
+    // A server that is only restarted with the new setting ignores its snapshot, and starts empty.
+    refusal =
+      "It does not log its writes, so a restart loses states. Run `CONFIG SET appendonly yes`, and then add `appendonly yes` to its configuration. Or accept the loss with the option `mayLoseStates: true`.";
+  if (policy === undefined || (isLogged === undefined && !mayLoseStates))
     warnings.push(
-      "Its maxmemory-policy is unknown. Make sure that it is noeviction, or it may delete states.",
+      "INFO does not show its settings. Make sure that it has `appendonly yes` and `maxmemory-policy noeviction`, or it may lose states.",
     );
   // A `volatile-*` policy, the default of several hosted services, loses no state: only objects without a state have an expiry.
   if (policy?.startsWith("volatile-") === true)
     warnings.push(
       `Its maxmemory-policy is ${policy}. When it is full, it evicts objects that have no state yet, and their first save fails. Set \`maxmemory-policy noeviction\`.`,
     );
-  if (fields.get("aof_enabled") === "0")
-    warnings.push("It does not log its writes, so a restart can lose states. Set `appendonly yes`.");
   return { refusal, warnings };
 }

@@ -5,6 +5,7 @@ import { isReplyError } from "../client/connection.ts";
 const REMEDIES: ReadonlyMap<string, string> = new Map([
   ["OOM", "It is full: no new states can be saved. Raise `maxmemory`, or delete other data."],
   ["READONLY", "It is a replica, which accepts no writes. Use its primary."],
+  ["MASTERDOWN", "It is a replica that has lost its primary. Use the primary."],
   ["MISCONF", "It cannot save its data to disk, and so refuses all writes. Repair the disk."],
   ["NOREPLICAS", "It has lost its replicas, and `min-replicas-to-write` forbids writes without them."],
   ["LOADING", "It is still loading its data. Wait until it is ready."],
@@ -54,10 +55,16 @@ export function explain(error: unknown, label: string): RedisFailure {
   const answer = message
     .replace(/ script: [0-9a-f]{40}, on @user_script:\d+\.?$/, "")
     .replace(REDIS_6_SCRIPT_PREFIX, "");
-  const [code = ""] = answer.split(" ", 1);
+  // After TRYAGAIN, a `Cluster` asks random servers, so its last answer is often a redirection. The command has not run.
+  const [code = ""] = /^(?:ASK|MOVED) /.test(last ?? "") ? ["TRYAGAIN"] : answer.split(" ", 1);
   const remedy = REMEDIES.get(code) ?? "Check its log.";
   return new RedisFailure(
     `Redis ${label} answered with an error: ${answer.replace(/\.$/, "")}. ${remedy}`,
     code,
   );
+}
+
+export function unlessForbidden(error: unknown): undefined {
+  if (error instanceof RedisFailure && error.code === "NOPERM") return undefined;
+  throw error;
 }

@@ -1,34 +1,33 @@
 import type { RequestTime } from "../../../features/objects/stores/request.ts";
-import type { RedisAccess } from "./access.ts";
-import { type Commands, FIND_UNPREFIXED, KEY_PREFIX, runScript } from "./script.ts";
+import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
+import { RedisFailure, unlessForbidden } from "./failure.ts";
+import { type Commands, runScript, type Script } from "./script.ts";
 
-/** Each check costs a command. After an update all states are hidden, so the first objects show it. */
-const MAX_CHECKS = 1_000;
+/** The `keyPrefix` of a user's client. States are where it puts the key of an upper-case command, which has the prefix since 5.9. */
+export class KeyPrefix {
+  readonly used: string;
+  /** Where another version of `ioredis` has its states. Equal to `used` if there is no such place to check. */
+  #other: string;
 
-/** Warns of states that lack the client's `keyPrefix`. `ioredis` applies it to upper-case commands only since 5.9. */
-export class KeyPrefixCheck {
-  readonly #access: RedisAccess;
-  #checksLeft: number;
-
-  constructor(access: RedisAccess) {
-    this.#access = access;
-    this.#checksLeft = access.keyPrefix ? MAX_CHECKS : 0;
+  constructor(server: unknown) {
+    const prefix = String(valueAt(server, ["options", "keyPrefix"]) || "");
+    const client = server as { pipeline(): { call(...words: string[]): unknown } };
+    const sample = prefix && valueAt(client.pipeline().call("GET", "key"), ["_queue", 0, "args", 0]);
+    [this.used, this.#other] = sample === "key" ? ["", prefix] : [prefix, ""];
   }
 
-  /** Runs beside the claim of this key. Never rejects. */
-  async check(commands: Commands, request: RequestTime, key: string): Promise<void> {
-    if (this.#checksLeft === 0) return;
-    this.#checksLeft -= 1;
-    const found = await runScript(commands, request, FIND_UNPREFIXED, [key], [key]).then(String, () => "");
-    if (found === "") return;
-    this.#checksLeft = 0;
-    // Each further try would add an entry to the ACL log.
-    if (found === "refused") return;
-    const prefixed = `${this.#access.keyPrefix}${KEY_PREFIX}`;
-    this.#access.warn(
-      found === "ignored"
-        ? `The states are under "${KEY_PREFIX}", because this ioredis ignores keyPrefix for them. From 5.9 on, it would look under "${prefixed}", and find none. Pass a client without keyPrefix.`
-        : `Because of keyPrefix, objects use the keys under "${prefixed}". There are also states under "${KEY_PREFIX}", where ioredis before 5.9 saved them. To use those, pass a client without keyPrefix.`,
+  /** Runs `CLAIM` or `PEEK`. Throws if the only state is under the other prefix, where it may be another program's. */
+  async load(commands: Commands, request: RequestTime, script: Script, hash: string, args: string[]) {
+    const reply = await runScript(commands, request, script, [hash], args);
+    if (this.used === this.#other || !Array.isArray(reply) || String(reply[1]) !== "") return reply;
+    const otherHash = this.#other + hash.slice(this.used.length);
+    const about = await commands.command(request, "HGET", otherHash, "about").catch(unlessForbidden);
+    // This account cannot have saved there, and each further try would add an entry to the ACL log.
+    if (about === undefined) this.#other = this.used;
+    if (!/^\d+ \d+ \d+ ./.test(String(about))) return reply;
+    const remedy = this.used === "" ? "install ioredis 5.9 or later" : "pass a client without keyPrefix";
+    throw new RedisFailure(
+      `The object has no state at ${hash}, but has one at ${otherHash}. ioredis applies keyPrefix to states only since 5.9. To use that state, ${remedy}. If it is obsolete, delete its key. If it is another program's, use another \`namespace\`.`,
     );
   }
 }

@@ -3,7 +3,7 @@ import type { Key, KeyPage, KeyQuery } from "../../../features/objects/store.ts"
 import { encodePrefixes } from "../../../features/objects/stores/id.ts";
 import type { RequestTime } from "../../../features/objects/stores/request.ts";
 import { RedisFailure } from "./failure.ts";
-import { listOf, textOf } from "./replies.ts";
+import { listOf } from "./replies.ts";
 import { type Commands, LIST, runScript } from "./script.ts";
 
 /** Limits on the scans for one page, and on the keys that each looks at. A scan blocks the server for about a millisecond. */
@@ -30,7 +30,7 @@ export async function listKeys(
     const args = [scan, count, ...encodePrefixes(query.prefix)];
     const [next = "", runId = "", ...texts] = listOf(
       await runScript(commands, request, LIST, names, args),
-    ).map(textOf);
+    ).map(String);
     if (scan !== "0" && runId !== server)
       throw new RedisFailure(
         "The listing cannot continue, because Redis has restarted or failed over. Start it again.",

@@ -4,7 +4,9 @@ import { checkBusOptions } from "../../../clients/options.ts";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { hasMethod, isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { readRedisAddress } from "../client/address.ts";
-import { OwnConnection, type RedisAccess, type RedisClient, UserClient } from "./access.ts";
+import { OwnConnection, type RedisAccess } from "./access.ts";
+import { DuplicateClient, type RedisClient } from "./duplicate.ts";
+import { KeyPrefix } from "./key-prefix.ts";
 
 /** The options of `redisObjects`. */
 export interface RedisObjectsOptions {
@@ -15,9 +17,11 @@ export interface RedisObjectsOptions {
   readonly namespace?: string | undefined;
   /**
    * How many replicas must have a state before it counts as saved: a whole number from 0 to 10. This makes it unlikely that a
-   * failover loses acknowledged saves. Requires a URL rather than a client. Default 0.
+   * failover loses acknowledged saves. Not available with a `Cluster`. Default 0.
    */
   readonly replicas?: number | undefined;
+  /** Accepts a server without `appendonly yes`, which loses confirmed saves when it restarts. Default false. */
+  readonly mayLoseStates?: boolean | undefined;
   /** Passed to `tls.connect` for a `rediss://` server, for example to set your own certificate authority or a client certificate. */
   readonly tls?: ConnectionOptions | undefined;
 }
@@ -26,6 +30,8 @@ export interface RedisObjectsSettings {
   readonly access: RedisAccess;
   readonly namespace: string;
   readonly replicas: number;
+  readonly mayLoseStates: boolean;
+  readonly keyPrefix: KeyPrefix;
 }
 
 const FUNCTION_NAME = "redisObjects";
@@ -35,6 +41,7 @@ const EXPECTED_SERVER = 'a URL such as "redis://:password@host:6379", or a clien
 const EXPECTED = {
   namespace: "1 to 64 letters, digits, dots, dashes and underscores",
   replicas: `a whole number from 0 to ${MAX_REPLICAS}`,
+  mayLoseStates: "true or false",
   tls: "an object with options of node:tls",
 };
 
@@ -44,6 +51,7 @@ const schema: z.ZodType<RedisObjectsOptions> = z.strictObject({
     .regex(/^[A-Za-z0-9._-]{1,64}$/)
     .optional(),
   replicas: z.int().min(0).max(MAX_REPLICAS).optional(),
+  mayLoseStates: z.boolean().optional(),
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
 
@@ -52,33 +60,34 @@ export function checkRedisObjects(server: unknown, input: unknown): RedisObjects
   const {
     namespace = "default",
     replicas = 0,
+    mayLoseStates = false,
     tls,
   } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
-  return { access: accessTo(server, { replicas, tls }), namespace, replicas };
+  const access = accessTo(server, { replicas, tls });
+  return { access, keyPrefix: new KeyPrefix(server), mayLoseStates, namespace, replicas };
 }
 
 function accessTo(server: unknown, { replicas, tls }: RedisObjectsOptions): RedisAccess {
   if (typeof server !== "string") {
-    if (!hasMethod(server, "pipeline"))
+    if (!hasMethod(server, "pipeline") || !hasMethod(server, "duplicate"))
       throw new InvalidArgumentError(`${FUNCTION_NAME}.server`, "(hidden)", EXPECTED_SERVER);
-    // A user's client may reconnect between a write and its `WAIT`, which would then give a wrong answer.
-    if (replicas !== 0) throw onlyWithUrl("replicas");
-    if (tls !== undefined) throw onlyWithUrl("tls");
-    return new UserClient(server as unknown as RedisClient);
+    if (tls !== undefined) throw unusable("tls", "only works with a URL. A client has settings of its own");
+    const access = new DuplicateClient(server as unknown as RedisClient);
+    // `WAIT` has no key, so it would not reach the server of the write.
+    if (replicas !== 0 && access.isCluster) throw unusable("replicas", "does not work with a Redis Cluster");
+    return access;
   }
   const address = readRedisAddress(server);
   if ("wrong" in address) {
     const message = `${FUNCTION_NAME}.server is not a valid Redis URL. ${address.wrong}`;
     throw new InvalidArgumentError(`${FUNCTION_NAME}.server`, "(hidden)", EXPECTED_SERVER, message);
   }
-  if (tls !== undefined && !address.tls) {
-    const message = `${FUNCTION_NAME}.tls has no effect, because the URL does not start with rediss://.`;
-    throw new InvalidArgumentError(`${FUNCTION_NAME}.tls`, "(hidden)", "left out", message);
-  }
+  if (tls !== undefined && !address.tls)
+    throw unusable("tls", "has no effect, because the URL does not start with rediss://");
   return new OwnConnection(address, tls);
 }
 
-function onlyWithUrl(option: string): InvalidArgumentError {
-  const message = `${FUNCTION_NAME}.${option} only works with a URL. A client has settings of its own.`;
+function unusable(option: string, reason: string): InvalidArgumentError {
+  const message = `${FUNCTION_NAME}.${option} ${reason}.`;
   return new InvalidArgumentError(`${FUNCTION_NAME}.${option}`, "(hidden)", "left out", message);
 }

@@ -3,39 +3,30 @@ import type { Claimed } from "../../../features/objects/store.ts";
 import { quote } from "../../../kernel/errors/quote.ts";
 import { RedisFailure } from "./failure.ts";
 
-// The client may be the user's, and its options decide whether a value arrives as bytes, as a string or as a number.
-
 export function listOf(reply: unknown): readonly unknown[] {
   if (Array.isArray(reply)) return reply;
   throw unexpected(reply, "a list");
 }
 
-export function textOf(reply: unknown): string {
-  if (isUint8Array(reply)) return bufferOf(reply).toString();
-  if (typeof reply === "string" || typeof reply === "number" || typeof reply === "bigint") return `${reply}`;
-  throw unexpected(reply, "a string");
-}
-
 export function numberOf(reply: unknown): number {
-  const text = textOf(reply);
+  const text = String(reply);
   const number = Number(text.replace(/inf$/, "Infinity"));
   if (text !== "" && !Number.isNaN(number)) return number;
   throw unexpected(text, "a number");
 }
 
 export function oneOf<const W extends string>(reply: unknown, ...allowed: readonly W[]): W {
-  const text = textOf(reply);
+  const text = String(reply);
   if (allowed.includes(text as W)) return text as W;
   throw unexpected(text, allowed.join(" or "));
 }
 
 export function claimOf(reply: unknown): Claimed | "superseded" {
   if (!Array.isArray(reply)) return oneOf(reply, "superseded");
-  const [turnReply, aboutReply, state] = reply as readonly unknown[];
-  const [digits, about] = [textOf(turnReply), textOf(aboutReply)];
+  const [digits, about, state] = [String(reply[0]), String(reply[1]), reply[2] as unknown];
   if (!/^\d+$/.test(digits)) throw unexpected(digits, "a turn");
   const turn = BigInt(digits);
-  if (about === "" && textOf(state) === "") return { turn, record: undefined };
+  if (about === "" && String(state) === "") return { turn, record: undefined };
   if (!isUint8Array(state)) throw unexpected(typeof state, "a state as bytes");
   const [version, alarm] = about.split(" ");
   const alarmMs = alarm === "-" ? undefined : numberOf(alarm);
@@ -49,8 +40,5 @@ export function bufferOf(bytes: Uint8Array): Buffer {
 }
 
 function unexpected(reply: unknown, expected: string): RedisFailure {
-  const found = typeof reply === "object" && reply !== null ? "an object" : quote(reply);
-  return new RedisFailure(
-    `Unexpected reply from Redis: ${found} instead of ${expected}. Check that the client passes replies on unchanged.`,
-  );
+  return new RedisFailure(`Unexpected reply from Redis: ${quote(String(reply))} instead of ${expected}.`);
 }

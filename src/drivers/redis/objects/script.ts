@@ -55,8 +55,6 @@ export async function runScript(
   }
 }
 
-// The scripts reply with strings, because the form of numbers and nil depends on the client's options.
-
 const DAMAGED = "return redis.error_reply('DAMAGED The key ' .. KEYS[1] .. ' does not hold a valid object')";
 
 /**
@@ -173,15 +171,4 @@ return reply
 export const INFO = script(`
 local info = redis.pcall('INFO')
 return type(info) == 'string' and info
-`);
-
-/**
- * KEYS: an object's hash, to which the client may add its prefix. ARGV: the same. Replies `ignored` if it added none, `hidden`
- * if the key without the prefix has a state, and `refused` if it cannot be read.
- */
-export const FIND_UNPREFIXED = script(`
-if KEYS[1] == ARGV[1] then return 'ignored' end
-local state = redis.pcall('HGET', ARGV[1], 'state')
-if type(state) == 'table' then return 'refused' end
-return type(state) == 'string' and 'hidden' or ''
 `);

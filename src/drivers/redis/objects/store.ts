@@ -15,11 +15,11 @@ import type { Argument } from "../client/connection.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
 import { RedisFailure } from "./failure.ts";
-import { KeyPrefixCheck } from "./key-prefix.ts";
+import type { KeyPrefix } from "./key-prefix.ts";
 import { listKeys } from "./list.ts";
 import type { RedisObjectsSettings } from "./options.ts";
 import { ReplicatedWrites } from "./replicated.ts";
-import { bufferOf, claimOf, listOf, numberOf, oneOf, textOf } from "./replies.ts";
+import { bufferOf, claimOf, listOf, numberOf, oneOf } from "./replies.ts";
 import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, PEEK, runScript, SAVE } from "./script.ts";
 
 /**
@@ -30,14 +30,14 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   readonly [TAKES_ANY_KEY] = true;
   readonly #access: RedisAccess;
   readonly #checks: ServerChecks;
-  readonly #keyPrefix: KeyPrefixCheck;
+  readonly #keyPrefix: KeyPrefix;
   readonly #writes: ReplicatedWrites;
   readonly #namespace: string;
 
-  constructor({ access, namespace, replicas }: RedisObjectsSettings) {
+  constructor({ access, keyPrefix, mayLoseStates, namespace, replicas }: RedisObjectsSettings) {
     this.#access = access;
-    this.#checks = new ServerChecks(access);
-    this.#keyPrefix = new KeyPrefixCheck(access);
+    this.#checks = new ServerChecks(access, mayLoseStates);
+    this.#keyPrefix = keyPrefix;
     this.#writes = new ReplicatedWrites(access, replicas);
     this.#namespace = namespace;
   }
@@ -49,14 +49,8 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   ): Promise<Claimed | "superseded"> {
     const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
-    const send: Send<unknown> = async (commands, request) => {
-      const hash = `${prefix}state:${key}`;
-      const [reply] = await Promise.all([
-        runScript(commands, request, CLAIM, [hash], [`${token ?? ""}`]),
-        this.#keyPrefix.check(commands, request, hash),
-      ]);
-      return reply;
-    };
+    const send: Send<unknown> = (commands, request) =>
+      this.#keyPrefix.load(commands, request, CLAIM, `${prefix}state:${key}`, [`${token ?? ""}`]);
     return claimOf(await this.#write(prefix, storeRequest, 0, send));
   }
 
@@ -81,14 +75,11 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
             bufferOf(record.state),
           ];
     const send: Send<unknown> = (commands, request) =>
-      this.#access.mayBeCluster
+      this.#access.isCluster
         ? saveInCluster(commands, request, keys, args, record?.alarmMs !== undefined)
         : runScript(commands, request, SAVE, keys, args);
-    return oneOf(
-      await this.#write(prefix, storeRequest, record?.state.length ?? 0, send),
-      "saved",
-      "superseded",
-    );
+    const reply = await this.#write(prefix, storeRequest, record?.state.length ?? 0, send);
+    return oneOf(reply, "saved", "superseded");
   }
 
   async due(
@@ -103,10 +94,9 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     const reply = await this.#read(prefix, storeRequest, (commands, request) =>
       commands.command(request, "ZRANGEBYSCORE", ...args),
     );
-    // Depending on the protocol version, the reply is a list of pairs or a flat list.
-    const found = listOf(reply).flat();
+    const found = listOf(reply);
     return Array.from({ length: Math.ceil(found.length / 2) }, (_, index) => ({
-      key: decodeKey(textOf(found[2 * index])),
+      key: decodeKey(String(found[2 * index])),
       atMs: numberOf(found[2 * index + 1]),
     }));
   }
@@ -136,7 +126,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     const { key, type } = encodeId(id);
     const prefix = this.#prefixOf(type);
     const reply = await this.#read(prefix, storeRequest, (commands, request) =>
-      runScript(commands, request, PEEK, [`${prefix}state:${key}`], []),
+      this.#keyPrefix.load(commands, request, PEEK, `${prefix}state:${key}`, []),
     );
     return (claimOf(listOf(reply)) as Claimed).record;
   }
@@ -169,7 +159,7 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   }
 
   #prefixOf(type: string): string {
-    return `${KEY_PREFIX}{${this.#namespace}/${type}}:`;
+    return `${this.#keyPrefix.used}${KEY_PREFIX}{${this.#namespace}/${type}}:`;
   }
 }
 
@@ -196,7 +186,7 @@ async function saveInCluster(
       refusal = error;
     }
   const reply = await runScript(commands, request, SAVE, keys.slice(0, 1), args);
-  if (textOf(reply) !== "alarm") return reply;
+  if (String(reply) !== "alarm") return reply;
   if (hasAlarm) throw refusal;
   return withAlarms();
 }

@@ -52,7 +52,7 @@ async function startServer(): Promise<Server> {
 }
 
 async function setUp(): Promise<void> {
-  [nats, redis] = await Promise.all([NatsServer.start().then(own), RedisServer.start().then(own)]);
+  [nats, redis] = await Promise.all([NatsServer.start().then(own), RedisServer.forObjects().then(own)]);
   for (const [index, server] of (await Promise.all([1, 2, 3].map(startServer))).entries()) {
     const proxy = own(await TcpProxy.start(server.port));
     const url = `ws://127.0.0.1:${proxy.port}/socket`;

@@ -35,7 +35,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all([server, source, target].map((one) => one[Symbol.asyncDispose]())));
 
 let tests = 0;
-function open(to: string | RedisClient): ObjectStore {
+function open(to: string | RedisClient): ObjectStore & AsyncDisposable {
   tests += 1;
   return redisObjects(to, { namespace: `test-${tests}` });
 }
@@ -51,7 +51,7 @@ function newClient(port: number, options: object = {}): Redis {
 async function newCluster(): Promise<Cluster> {
   for (const one of [source, target])
     await eventually(async () => String(await one.ask("CLUSTER", "INFO")).includes("cluster_state:ok"));
-  const cluster = new Cluster([{ host: "127.0.0.1", port: source.port }], { retryDelayOnTryAgain: 1 });
+  const cluster = new Cluster([{ host: "127.0.0.1", port: source.port }]);
   onTestFinished(() => cluster.disconnect());
   return cluster;
 }
@@ -84,18 +84,6 @@ test.each<RedisOptions>([
   expect(await store.dueShards?.("list", 8)).toEqual([7]);
 });
 
-test.each([[null], [undefined], [0], ["OK"], [{}], [["1"]]])(
-  "the Redis object store treats the unexpected reply %o as an error",
-  async (reply) => {
-    vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
-    onTestFinished(() => void vi.restoreAllMocks());
-    const store = open({ pipeline: () => ({ callBuffer: () => ({ exec: async () => [[null, reply]] }) }) });
-    await expect(store.claim(ID, 1n)).rejects.toThrow("Unexpected reply from Redis");
-    await expect(store.save(ID, 1n, 1, undefined)).rejects.toThrow("Unexpected reply from Redis");
-    await expect(store.due("list", 7, 1, 1)).rejects.toThrow("Unexpected reply from Redis");
-  },
-);
-
 test.each([
   ["HDEL", "about"],
   ["HDEL", "state"],
@@ -122,15 +110,28 @@ test.each(["URL", "client"])(
   },
 );
 
-test("the object store leaves a shared Redis connection open during the application's blocking command", async () => {
+test("the Redis store does not resend a save through a default client", async () => {
   const proxy = await newProxy();
-  const client = newClient(proxy.port);
-  const store = open(client);
+  const store = open(newClient(proxy.port));
   const { turn } = await take(store, ID);
-  const popped = client.blpop("nothing", 1);
-  await saveWithin(50, store, ID, turn).catch(() => undefined);
-  expect(await popped).toBeNull();
-  expect(proxy.connections).toBe(1);
+  await store.save(ID, turn, 1, recordOf("first"));
+  proxy.stallOpen();
+  const saving = store.save(ID, turn, 2, recordOf("second"));
+  const failed = expect(saving).rejects.toThrow("The connection to Redis (of the given client) failed");
+  await server.ask("CLIENT", "KILL", "TYPE", "normal");
+  proxy.heal();
+  await failed;
+});
+
+test("the Redis store uses the database that its client has selected", async () => {
+  const client = newClient(server.port);
+  await client.select(3);
+  await take(open(client), ID);
+  expect(await client.exists(keyOfId())).toBe(1);
+});
+
+test("the Redis store says why the duplicate of its client cannot connect", async () => {
+  await expect(take(open(newClient(await freePort())), ID)).rejects.toThrow("ECONNREFUSED");
 });
 
 test("loading a state from Redis continues past its deadline while data is still arriving", async () => {
@@ -160,8 +161,7 @@ test("the object store detects a changed Redis eviction policy while running", a
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);
   await setPolicy(server, "allkeys-lru");
-  client.disconnect(true);
-  await new Promise((resolve) => client.once("ready", resolve));
+  await given[Symbol.asyncDispose]();
   await expect(take(given, ID)).rejects.toThrow("allkeys-lru");
   await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
 });
@@ -202,21 +202,23 @@ test("during a Redis Cluster slot migration, object saves succeed unless they ch
   }
 });
 
-test("keyPrefix causes a warning only if states lack the prefix", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
-  onTestFinished(() => warn.mockRestore());
+test("keyPrefix fails an object whose only state lacks the prefix", async () => {
   const options = { namespace: "key-prefix" };
-  const prefixed = redisObjects(newClient(server.port, { keyPrefix: "shop:" }), options);
-  await take(prefixed, ID);
-  expect(String(warn.mock.calls)).not.toContain("keyPrefix");
+  const client = newClient(server.port, { keyPrefix: "shop:" });
+  const [plain, prefixed] = [redisObjects(server.url, options), redisObjects(client, options)];
+  const other = idOf("other");
+  await take(plain, other);
+  await prefixed.save(other, (await take(prefixed, other)).turn, 1, recordOf("prefixed"));
+  expect(await client.hget('rollcall:objects:{key-prefix/list}:state:"other"', "state")).toBe("prefixed");
 
-  // Like ioredis 5.8, this client has the option but does not apply it.
-  const plain = newClient(server.port);
-  const oldClient = { options: { keyPrefix: "shop:" }, pipeline: () => plain.pipeline() };
-  const old = redisObjects(oldClient, options);
-  await old.save(ID, (await take(old, ID)).turn, 1, recordOf("first"));
-  expect(String(warn.mock.calls)).toContain('The states are under "rollcall:objects:"');
+  await plain.save(ID, (await take(plain, ID)).turn, 1, recordOf("plain"));
+  await expect(take(prefixed, ID)).rejects.toThrow("pass a client without keyPrefix");
+  await expect(prefixed.read?.(ID)).rejects.toThrow("pass a client without keyPrefix");
+  expect([await read(plain, ID), await read(prefixed, other)]).toEqual(["plain", "prefixed"]);
+});
 
-  expect((await take(prefixed, ID)).record).toBeUndefined();
-  expect(String(warn.mock.calls)).toContain('There are also states under "rollcall:objects:"');
+test("keyPrefix works for an account that may use only the prefixed keys", async () => {
+  await server.ask("ACL", "SETUSER", "shop", "on", ">password", "~shop:*", "+@all");
+  const store = open(newClient(server.port, { keyPrefix: "shop:", username: "shop", password: "password" }));
+  expect((await take(store, ID)).record).toBeUndefined();
 });

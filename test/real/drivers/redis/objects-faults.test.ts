@@ -7,8 +7,10 @@ import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { redisObjects } from "../../../../src/redis.ts";
 import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
+import { placeFor } from "../../../support/servers/server-process.ts";
 
 const ID = idOf("home");
 const LOGGED = "appendonly yes\nappendfsync always";
@@ -69,20 +71,29 @@ async function savesOf(server: RedisServer): Promise<number> {
 
 test("the Redis object store reuses no fencing token after the server loses its data", async () => {
   const server = await start("appendonly no");
-  const store = redisObjects(server.url);
+  const store = redisObjects(server.url, { mayLoseStates: true });
   const { turn } = await take(store, ID);
   await server.kill();
   await server.run();
   const next = await eventuallyTake(store);
   expect(next).toBeGreaterThan(turn);
   expect(await store.save(ID, turn, 1, recordOf("late"))).toBe("superseded");
-  expect(warnings).toEqual([expect.stringContaining("appendonly yes")]);
+  expect(warnings).toEqual([]);
 });
 
-async function eventuallyTake(store: ObjectStore): Promise<bigint> {
+test("the Redis object store refuses a server without a log, until it has one", async () => {
+  const server = await start("appendonly no");
+  await server.ask("ACL", "SETUSER", "hosted", "on", ">password", "~*", "+@all", "-config");
+  const store = redisObjects(`redis://hosted:password@127.0.0.1:${server.port}`);
+  await expect(take(store, ID)).rejects.toThrow(/CONFIG SET appendonly yes.*mayLoseStates/);
+  await server.ask("CONFIG", "SET", "appendonly", "yes");
+  await take(store, ID);
+});
+
+async function eventuallyTake(store: ObjectStore, id = ID): Promise<bigint> {
   let turn: bigint | undefined;
   await eventually(async () => {
-    turn = await take(store, ID).then(
+    turn = await take(store, id).then(
       (claimed) => claimed.turn,
       () => undefined,
     );
@@ -126,31 +137,84 @@ test("the Redis object store reports a server that became a replica, and resumes
   await eventuallyTake(store);
 });
 
-test("the Redis object store follows its address to the new primary after a failover", async () => {
-  const [former, next] = [await start(), await start()];
-  await using address = await TcpProxy.start(former.port);
-  await using store = redisObjects(`redis://127.0.0.1:${address.port}`);
-  await take(store, ID);
-  await former.ask("REPLICAOF", "127.0.0.1", `${next.port}`);
-  address.redirect(next.port);
-  await eventuallyTake(store);
+function newClient(options: object): Redis {
+  const client = new Redis({ host: "127.0.0.1", ...options }).on("error", () => undefined);
+  onTestFinished(() => client.disconnect());
+  return client;
+}
+
+test.each([
+  ["URL", "READONLY", "yes"],
+  ["URL", "MASTERDOWN", "no"],
+  ["client", "READONLY", "yes"],
+  ["client", "MASTERDOWN", "no"],
+])(
+  "a Redis store with a %s follows its address to the new primary after %s",
+  async (kind, code, isStaleServed) => {
+    const [former, next] = [
+      await start(`${LOGGED}\nreplica-serve-stale-data ${isStaleServed}`),
+      await start(),
+    ];
+    await using address = await TcpProxy.start(former.port);
+    const { port } = address;
+    await using store = redisObjects(kind === "URL" ? `redis://127.0.0.1:${port}` : newClient({ port }));
+    await take(store, ID);
+    await former.ask("REPLICAOF", "127.0.0.1", `${await freePort()}`);
+    address.redirect(next.port);
+    await expect(take(store, ID)).rejects.toThrow(code);
+    await eventuallyTake(store);
+  },
+);
+
+class Sentinel extends RedisServer {
+  static async of(primary: RedisServer): Promise<Sentinel> {
+    const sentinel = new Sentinel(await placeFor("sentinel"), undefined);
+    servers.push(sentinel);
+    return sentinel.begin(`sentinel monitor main 127.0.0.1 ${primary.port} 1`);
+  }
+
+  protected override command(configFile: string): readonly [string, ...string[]] {
+    return [...super.command(configFile), "--sentinel"];
+  }
+}
+
+test("with a default Sentinel client, the Redis store leaves the former primary at once", async () => {
+  const config = `${LOGGED}\nrepl-diskless-sync-delay 0`;
+  const former = await start(config);
+  const replica = await start(`${config}\nreplicaof 127.0.0.1 ${former.port}`);
+  await eventually(async () => (await former.ask("WAIT", "1", "100")) === 1);
+  const sentinel = await Sentinel.of(former);
+  const client = newClient({ sentinels: [{ host: "127.0.0.1", port: sentinel.port }], name: "main" });
+  await using store = redisObjects(client);
+  await using waiting = redisObjects(client, { replicas: 1 });
+  await take(store, idOf("other"));
+  await waiting.save(ID, (await take(waiting, ID)).turn, 1, recordOf("before"));
+  await eventually(async () => (await sentinel.ask("SENTINEL", "FAILOVER", "main").catch(String)) === "OK");
+  const describe = async () => String(await sentinel.ask("SENTINEL", "MASTER", "main"));
+  await eventually(async () => !(await describe()).includes(`port,${former.port},`));
+  await store.save(idOf("new"), await eventuallyTake(store, idOf("new")), 1, recordOf("after"));
+  const next = redisObjects(replica.url);
+  expect([await read(next, ID), await read(next, idOf("new"))]).toEqual(["before", "after"]);
 });
 
-test("your own Redis client follows its address after a failover with the manual's reconnectOnError", async () => {
-  const [former, next] = [await start(), await start()];
-  await using address = await TcpProxy.start(former.port);
-  const reconnectOnError = (error: Error) => error.message.includes("READONLY");
-  const client = new Redis(address.port, "127.0.0.1", {
-    autoResendUnfulfilledCommands: false,
-    reconnectOnError,
-  });
-  onTestFinished(() => client.disconnect());
-  await using store = redisObjects(client);
-  await take(store, ID);
-  await former.ask("REPLICAOF", "127.0.0.1", `${next.port}`);
-  address.redirect(next.port);
-  await eventuallyTake(store);
-});
+test.each(["closes", "never connects"])(
+  "a program that %s its Sentinel client exits by itself",
+  async (kind) => {
+    const sentinel = await Sentinel.of(await start());
+    const source = `
+    import { Redis } from "ioredis";
+    import { redisObjects } from "rollcall/redis";
+    const sentinels = [{ host: "127.0.0.1", port: ${sentinel.port} }];
+    const client = new Redis({ sentinels, name: "main", lazyConnect: true });
+    if (${kind === "closes"}) await client.connect();
+    const claimed = await redisObjects(client).claim({ type: "list", key: "a", shard: 1 }, undefined);
+    if (${kind === "closes"}) await client.quit();
+    console.log(typeof claimed.turn);
+  `;
+    const words = ["--input-type=module", "--eval", source];
+    expect((await promisify(execFile)(process.execPath, words, { timeout: 60_000 })).stdout).toBe("bigint\n");
+  },
+);
 
 test("a Redis save succeeds only when the configured number of replicas has it", async () => {
   const [server, replica] = [await start(), await start()];
@@ -211,6 +275,7 @@ test("the Redis object store works without permission for the INFO command", asy
   await server.ask("ACL", "SETUSER", "objects", "on", ">password", "~*", "+@all", "-info");
   const store = redisObjects(`redis://objects:password@127.0.0.1:${server.port}`);
   expect(await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"))).toBe("saved");
+  expect(warnings).toEqual([expect.stringContaining("INFO does not show its settings")]);
   await expect(redisObjects(`${server.url}/99`).claim(ID, undefined)).rejects.toThrow("cannot be used");
 });
 

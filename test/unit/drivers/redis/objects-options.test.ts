@@ -1,8 +1,10 @@
+import { Cluster, Redis } from "ioredis";
 import { expect, test } from "vitest";
 import { assessServer } from "../../../../src/drivers/redis/objects/checks.ts";
 import { redisObjects } from "../../../../src/redis.ts";
 
-const client = { pipeline: () => ({ callBuffer: () => ({ exec: async () => null }) }) };
+const client = new Redis({ lazyConnect: true, port: 1 });
+const cluster = new Cluster([{ port: 1 }], { lazyConnect: true });
 
 test.each<[string, () => unknown, string]>([
   [
@@ -28,9 +30,9 @@ test.each<[string, () => unknown, string]>([
     "a whole number from 0 to 10",
   ],
   [
-    "replicas with a user-supplied client",
-    () => redisObjects(client, { replicas: 1 }),
-    "replicas only works with a URL",
+    "replicas with a Redis Cluster",
+    () => redisObjects(cluster, { replicas: 1 }),
+    "replicas does not work with a Redis Cluster",
   ],
   [
     "TLS options with a user-supplied client",
@@ -47,6 +49,7 @@ const FIT = ["redis_version:7.0.15", "maxmemory_policy:noeviction", "aof_enabled
 
 test.each<[string, string, string]>([
   ["an old Redis version", "redis_version:5.0.14", "Upgrade it to 6.0 or later"],
+  ["a server without a log", "aof_enabled:0", "CONFIG SET appendonly yes"],
   ["a server with LRU eviction", "maxmemory_policy:allkeys-lfu", "maxmemory-policy noeviction"],
 ])("the Redis object store refuses an unsuitable server: %s", (_what, line, message) => {
   const [field = ""] = line.split(":");
@@ -61,5 +64,8 @@ test("redisObjects warns about a Redis server only if its configuration is quest
     refusal: undefined,
     warnings: [expect.stringContaining("volatile-lru")],
   });
-  expect(assessServer("redis_version:7.0.15\r\naof_enabled:0").warnings).toHaveLength(2);
+  expect(assessServer("maxmemory_policy:noeviction")).toEqual({
+    refusal: undefined,
+    warnings: [expect.stringContaining("appendonly yes")],
+  });
 });

@@ -1,5 +1,4 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { KEY_PREFIX } from "../../../../src/drivers/redis/objects/script.ts";
 import { ConnectionWatchdog } from "../../../../src/drivers/redis/objects/watchdog.ts";
 import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
@@ -7,7 +6,7 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 const TIMEOUT_MS = 1_000;
 /** Silence is measured from the first watchdog check that notices it. */
 const FIRST_CHECK_MS = 250;
-const OUR_KEY = `${KEY_PREFIX}k`;
+const OUR_KEY = "k";
 
 /** Runs the watchdog's timers in virtual time until the test ends. */
 function useVirtualTime(): VirtualClock {
@@ -25,7 +24,7 @@ function useVirtualTime(): VirtualClock {
   return clock;
 }
 
-function fakeConnection(retryStrategy: (() => unknown) | null = () => 50) {
+function fakeConnection() {
   const queue: { command: { name: string; args: readonly unknown[] } }[] = [];
   const stream = {
     bytesRead: 0,
@@ -35,16 +34,16 @@ function fakeConnection(retryStrategy: (() => unknown) | null = () => 50) {
       queue.length = 0;
     },
   };
-  const commandQueue = { peekFront: () => queue[0], toArray: () => queue };
-  return { commandQueue, options: { retryStrategy }, queue, stream };
+  const commandQueue = { peekFront: () => queue[0] };
+  return { commandQueue, queue, stream };
 }
 
-function watch(isShared: boolean, connection = fakeConnection(), client: object = connection) {
+function watch(connection = fakeConnection(), client: object = connection) {
   const clock = useVirtualTime();
-  const watchdog = new ConnectionWatchdog(client, isShared);
+  const watchdog = new ConnectionWatchdog(client);
   const send = (args: readonly (string | Buffer)[] = [OUR_KEY], timeoutMs = TIMEOUT_MS) => {
     connection.queue.push({ command: { name: "evalsha", args } });
-    watchdog.onSent(args, timeoutMs);
+    watchdog.onSent({ timeoutMs }, args);
   };
   const isClosedAfter = (ms: number) => {
     clock.advanceBy(ms);
@@ -53,17 +52,14 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
   return { ...connection, clock, isClosedAfter, send };
 }
 
-test.each([
-  ["its own connection once it is unresponsive for the timeout", false, TIMEOUT_MS],
-  ["a user-supplied connection only once it is unresponsive for twice the timeout", true, 2 * TIMEOUT_MS],
-])("the Redis object store closes %s", (_, isShared, limitMs) => {
-  const { isClosedAfter, send } = watch(isShared);
+test("the Redis object store closes a connection that is unresponsive for the timeout", () => {
+  const { isClosedAfter, send } = watch();
   send();
-  expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
+  expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
 test("the object store detects an unresponsive Redis connection even while it keeps sending", () => {
-  const { clock, isClosedAfter, send } = watch(false);
+  const { clock, isClosedAfter, send } = watch();
   for (let index = 0; index < 12; index += 1) {
     send();
     clock.advanceBy(100);
@@ -72,7 +68,7 @@ test("the object store detects an unresponsive Redis connection even while it ke
 });
 
 test("a Redis connection stays open while the bytes of a long reply arrive", () => {
-  const { isClosedAfter, send, stream } = watch(false);
+  const { isClosedAfter, send, stream } = watch();
   send();
   for (let index = 0; index < 10; index += 1) {
     expect(isClosedAfter(TIMEOUT_MS)).toBe(false);
@@ -82,7 +78,7 @@ test("a Redis connection stays open while the bytes of a long reply arrive", () 
 });
 
 test("an idle Redis connection has no watchdog timer until its next request", () => {
-  const { clock, isClosedAfter, queue, send } = watch(false);
+  const { clock, isClosedAfter, queue, send } = watch();
   send();
   clock.advanceBy(500);
   queue.shift();
@@ -92,7 +88,7 @@ test("an idle Redis connection has no watchdog timer until its next request", ()
 });
 
 test("the timeout of a large Redis write starts only when the previous request has finished", () => {
-  const { clock, isClosedAfter, queue, send } = watch(false);
+  const { clock, isClosedAfter, queue, send } = watch();
   send();
   send([OUR_KEY, Buffer.alloc(65_536)], 5_000);
   send();
@@ -101,31 +97,9 @@ test("the timeout of a large Redis write starts only when the previous request h
   expect([isClosedAfter(FIRST_CHECK_MS + 4_999), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("an unresponsive Redis client is not disconnected while an application command is pending", () => {
-  const { isClosedAfter, queue, send } = watch(true);
-  send();
-  queue.push({ command: { name: "incr", args: ["visits"] } });
-  expect(isClosedAfter(60_000)).toBe(false);
-  queue.pop();
-  expect(isClosedAfter(FIRST_CHECK_MS)).toBe(true);
-});
-
-test.each([
-  ["is missing", null],
-  ["gives up", () => null],
-  ["throws", () => expect.unreachable("no retries")],
-])(
-  "an unresponsive Redis client is not disconnected if it cannot reconnect (retryStrategy %s)",
-  (_, retryStrategy) => {
-    const { isClosedAfter, send } = watch(true, fakeConnection(retryStrategy));
-    send();
-    expect(isClosedAfter(60_000)).toBe(false);
-  },
-);
-
 test("when one Redis Cluster server is unresponsive, only the connection to that server is closed", () => {
-  const [idle, silent] = [fakeConnection(null), fakeConnection(null)];
-  const { isClosedAfter, send } = watch(true, silent, { isCluster: true, nodes: () => [idle, silent] });
+  const [idle, silent] = [fakeConnection(), fakeConnection()];
+  const { isClosedAfter, send } = watch(silent, { isCluster: true, nodes: () => [idle, silent] });
   send();
-  expect([isClosedAfter(FIRST_CHECK_MS + 2 * TIMEOUT_MS), idle.stream.destroyed]).toEqual([true, false]);
+  expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS), idle.stream.destroyed]).toEqual([true, false]);
 });

@@ -1,0 +1,121 @@
+import type { Redis } from "ioredis";
+import { causesOf } from "../../../clients/nats/first-successful.ts";
+import { withDeadline } from "../../../features/objects/stores/request.ts";
+import { messageOf } from "../../../kernel/errors/errors.ts";
+import { monotonicNow } from "../../../kernel/time/clock.ts";
+import { realClock } from "../../../kernel/time/real-clock.ts";
+import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
+import { type Channel, CONNECT_MS, RedisAccess } from "./access.ts";
+import { RedisFailure } from "./failure.ts";
+
+/** A `Redis` or `Cluster` client of `ioredis`. */
+export interface RedisClient {
+  /** Returns a new client with the same settings. The store sends its commands through one. */
+  duplicate(): { pipeline(): unknown };
+}
+
+/** A duplicate may close after this long without a command. It delays a program's exit by up to twice as long. */
+const IDLE_MS = 500;
+/** How long to wait for a sentinel before asking the next. */
+const SENTINEL_MS = 2_000;
+
+/** A duplicate never reconnects, so it never resends a save. The store applies `keyPrefix` and its timeouts itself. */
+const CONNECTION = {
+  lazyConnect: true,
+  retryStrategy: null,
+  reconnectOnError: null,
+  enableAutoPipelining: false,
+  protocol: 2,
+  replyMapping: "legacy",
+  keyPrefix: "",
+  commandTimeout: undefined,
+  socketTimeout: undefined,
+  disconnectTimeout: 100,
+  // A former primary accepts saves for ten seconds or more, and then discards them.
+  failoverDetector: true,
+  sentinelReconnectStrategy: () => 1_000,
+  sentinelRetryStrategy: null,
+  sentinelCommandTimeout: SENTINEL_MS,
+};
+
+const CLUSTER = {
+  ...CONNECTION,
+  clusterRetryStrategy: null,
+  clusterNodeRetryStrategy: null,
+  retryDelayOnFailover: 0,
+  // While a slot migrates, the store has other commands to try.
+  retryDelayOnTryAgain: 1,
+  // Commands must wait for the first connection to each server.
+  enableOfflineQueue: true,
+  scaleReads: "master",
+  shardedSubscribers: false,
+  slotsRefreshInterval: 0,
+};
+
+/** Access through duplicates of the user's client. Each is used until its connection ends. */
+export class DuplicateClient extends RedisAccess {
+  readonly label = "(of the given client)";
+  readonly isCluster: boolean;
+  readonly #client: unknown;
+
+  constructor(client: RedisClient) {
+    super();
+    this.#client = client;
+    this.isCluster = valueAt(client, ["isCluster"]) === true;
+  }
+
+  protected async connect(onEnd: () => void): Promise<Channel> {
+    const client = this.#duplicate();
+    let reason: unknown;
+    client.on("error", (error: unknown) => (reason ??= error));
+    let isOpen = false;
+    /** Undefined while commands are in flight. */
+    let idleSinceMs: number | undefined;
+    const close = async () => {
+      if (isOpen) onEnd();
+      isOpen = false;
+      // After the end too, because the connections to the sentinels outlive it.
+      if (!this.isCluster || client.status !== "end") client.disconnect();
+    };
+    // Not all sockets can be unreferenced. So an idle duplicate closes, unless the user's client keeps the program alive anyway.
+    const closeIfIdle = () => {
+      const isIdle = idleSinceMs !== undefined && monotonicNow(realClock) - idleSinceMs >= IDLE_MS;
+      if (isIdle && valueAt(this.#client, ["status"]) !== "ready") void close();
+      if (isOpen) realClock.after(IDLE_MS, closeIfIdle);
+    };
+    const channel: Channel = {
+      client,
+      close,
+      // Before 5.9, `ioredis` finds the keys, and so the server in a cluster, only for a command in lower case.
+      command: (name, ...args) => client.callBuffer(name.toLowerCase(), args as (string | Buffer | number)[]),
+      keepProcessAlive: (isNeeded) => (idleSinceMs = isNeeded ? undefined : monotonicNow(realClock)),
+    };
+    this.channel = channel;
+    client.once("end", close);
+    // A `Cluster` that is down ends without settling its `connect`.
+    const ended = new Promise((_, reject) => client.once("end", () => reject(new Error("It is down."))));
+    const limitMs = CONNECT_MS + SENTINEL_MS * (client.options.sentinels?.length ?? 0);
+    await withDeadline(limitMs, () => Promise.race([client.connect(), ended])).catch((error: unknown) => {
+      void close();
+      // The reply to an unknown command repeats its arguments, which may be a password.
+      const texts = causesOf(reason ?? error).map((cause) => messageOf(cause).split(", with args")[0]);
+      throw new RedisFailure(`Cannot connect to Redis ${this.label}: ${texts.join(", ")}`);
+    });
+    isOpen = true;
+    closeIfIdle();
+    return channel;
+  }
+
+  #duplicate(): Redis {
+    const client = this.#client as { duplicate(...settings: unknown[]): Redis };
+    if (this.isCluster) {
+      const redisOptions = { ...Object(valueAt(client, ["options", "redisOptions"])), ...CONNECTION };
+      return client.duplicate([], { ...CLUSTER, redisOptions });
+    }
+    // The options lack a database that the program has selected since, and the sentinels that were discovered.
+    const known = this.channel?.client ?? client;
+    const db = valueAt(known, ["prevCondition", "select"]) ?? valueAt(known, ["condition", "select"]);
+    const sentinels = valueAt(known, ["connector", "sentinelIterator", "sentinels"]);
+    return client.duplicate({ ...CONNECTION, ...(db === undefined ? {} : { db }), sentinels });
+  }
+}

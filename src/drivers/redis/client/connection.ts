@@ -15,6 +15,8 @@ import { type OpenSocket, openSocket } from "./socket.ts";
 // more. Enumerating an object that inherits from it makes it fast again.
 for (const _ in Object.create(String.prototype));
 
+export type Redis = ioredis.Redis;
+
 /** An argument of a Redis command. */
 export type Argument = string | number | Uint8Array;
 

@@ -1,10 +1,10 @@
-import type { Redis } from "ioredis";
 import { causesOf } from "../../../clients/nats/first-successful.ts";
 import { withDeadline } from "../../../features/objects/stores/request.ts";
 import { messageOf } from "../../../kernel/errors/errors.ts";
 import { monotonicNow } from "../../../kernel/time/clock.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
+import type { Redis } from "../client/connection.ts";
 import { type Channel, CONNECT_MS, RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 

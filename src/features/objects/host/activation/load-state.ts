@@ -5,6 +5,7 @@ import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import type { Answers } from "./answers.ts";
 import { encodeState, isSameState, unpackState } from "./record.ts";
+import { withUnknownFields } from "./unknown-fields.ts";
 
 export interface LoadedState {
   /** The definition whose version and schema the state has. */
@@ -43,13 +44,11 @@ export async function loadState(
   else state = record.version === version ? found : await upgraded(definition, found, record, run);
   try {
     const parsed = applySchema(definition, state);
-    // Do not save just because the schema dropped fields: a newer program may need them.
-    const hasDefaults = parsed !== state && hasMoreFields(parsed.get(), state.get());
     return {
       definition,
       state: bytesOf(parsed),
       answers,
-      isUnsaved: state !== found || hasDefaults,
+      isUnsaved: parsed !== found,
       schemaError: undefined,
     };
   } catch (error) {
@@ -78,8 +77,8 @@ export function checkReturned(hook: "upgrade" | "merge", result: unknown, before
 }
 
 /**
- * Returns the schema's output if parsing that again changes nothing. Otherwise returns the state unchanged, because every change
- * and every load would repeat a transform such as escaping, and corrupt the state.
+ * Returns the schema's output plus the fields that it ignores, if parsing that again changes nothing. Otherwise returns the state
+ * unchanged, because every change and every load would repeat a transform such as escaping, and corrupt the state.
  *
  * @throws InvalidArgumentError if the schema refuses the state
  */
@@ -88,9 +87,10 @@ export function applySchema(definition: AnyDefinition, state: Value): Value {
   const output = parse(definition, state);
   try {
     const parsed = encodeState(output);
-    return !isSameState(parsed, state) && isSameState(encodeState(parse(definition, parsed)), parsed)
-      ? parsed
-      : state;
+    const givesParsed = (input: Value): boolean => isSameState(encodeState(parse(definition, input)), parsed);
+    if (isSameState(parsed, state) || !givesParsed(parsed)) return state;
+    const whole = withUnknownFields(parsed, state, givesParsed);
+    return isSameState(whole, state) ? state : whole;
   } catch {
     // The output cannot be stored, or the schema refuses it.
     return state;
@@ -104,16 +104,4 @@ function parse({ schema }: AnyDefinition, state: Value): unknown {
   const path = `state${formatPath(keys)}`;
   const message = `The state of the object does not fit its schema: state${showPath(keys)}: ${expected}`;
   throw new InvalidArgumentError(path, valueAtPath(state.get(), keys), expected, message);
-}
-
-/** Whether a value is set anywhere in `output` where `input` has none. */
-function hasMoreFields(output: unknown, input: unknown, seen = new Set<unknown>()): boolean {
-  if (input === undefined) return output !== undefined;
-  if (typeof output !== "object" || output === null || ArrayBuffer.isView(output) || seen.has(output))
-    return false;
-  seen.add(output);
-  const fieldsOf = (value: unknown): Map<unknown, unknown> =>
-    value instanceof Map ? value : new Map(Object.entries(Object(value)));
-  const before = fieldsOf(input);
-  return [...fieldsOf(output)].some(([key, part]) => hasMoreFields(part, before.get(key), seen));
 }

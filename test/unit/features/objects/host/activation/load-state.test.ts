@@ -37,7 +37,57 @@ test.each<[string, unknown, unknown, unknown, boolean]>([
     [{ n: 1 }, { n: 0 }],
     true,
   ],
-  ["not saved again if its schema only drops a field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
+  ["left alone if its schema does not know a field", counter, { n: 1, newer: 2 }, { n: 1, newer: 2 }, false],
+  [
+    "given defaults, and keeps unknown fields at any depth",
+    z.object({
+      list: z.array(counter),
+      map: z.map(z.string(), counter),
+      set: z.set(counter),
+      by: z.record(z.string(), counter),
+    }),
+    { list: [{ a: 1 }], map: inMap({ b: 2 }), set: new Set([{ c: 3 }]), by: { k: { d: 4 } }, e: 5 },
+    {
+      list: [{ n: 0, a: 1 }],
+      map: inMap({ n: 0, b: 2 }),
+      set: new Set([{ n: 0, c: 3 }]),
+      by: { k: { n: 0, d: 4 } },
+      e: 5,
+    },
+    true,
+  ],
+  [
+    "migrated by a transform that renames a field",
+    z
+      .object({ old: z.number().optional(), n: z.number().optional() })
+      .transform(({ n, old }) => ({ n: old ?? n })),
+    { old: 1, newer: 2 },
+    { n: 1, newer: 2 },
+    true,
+  ],
+  [
+    "sorted and filtered by a transform, and each item keeps its own fields",
+    z.array(counter).transform((all) => all.filter(({ n }) => n > 0).sort((a, b) => a.n - b.n)),
+    [
+      { n: 2, tag: "two" },
+      { n: 0, tag: "none" },
+      { n: 1, tag: "one" },
+    ],
+    [
+      { n: 1, tag: "one" },
+      { n: 2, tag: "two" },
+    ],
+    true,
+  ],
+  [
+    "stripped of the record entries that a transform removes",
+    z
+      .record(z.string(), counter)
+      .transform((all) => Object.fromEntries(Object.entries(all).filter(([, { n }]) => n > 0))),
+    { a: { n: 0 }, b: { n: 1, newer: 2 } },
+    { b: { n: 1, newer: 2 } },
+    true,
+  ],
   [
     "not changed or saved by a non-idempotent schema transform",
     z.string().transform((text) => `${text}!`),

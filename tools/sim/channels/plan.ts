@@ -106,7 +106,7 @@ export function generateChannelTestPlan(seed: string): ChannelTestPlan {
     );
   }).flat();
   operations.push(...(rolling?.operations ?? []));
-  // An object forgets a call id only after 64 newer calls and 15 s.
+  // A late repeat, behind many newer calls.
   if (restAtMs > 20_000 && picker.trueWithProbability(0.5))
     operations.push(
       { kind: "call", atMs: FIRST_OPERATION_AT_MS, client: 0, count: 40 },

@@ -2,13 +2,12 @@ import { type Cancel, monotonicNow } from "../../../kernel/time/clock.ts";
 import { SHARDS } from "../shards.ts";
 import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
-import type { HandoverStates } from "./shards/handover-states.ts";
+import { KEEP_MS } from "./activation/answers.ts";
+import { answersOf, isRemnant } from "./activation/remnant.ts";
+import type { HandoverEntry, HandoverStates } from "./shards/handover-states.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;
-
-const STATE_DROPPED =
-  "An object without a store was idle for idleMs, so its state was dropped. To keep states, pass a store to host(), or set idleMs: Infinity. This is logged once per type.";
 
 interface SweptTable {
   readonly size: number;
@@ -17,19 +16,14 @@ interface SweptTable {
   activationsIn(shard: number): readonly Activation[];
 }
 
-interface SweeperHost extends ActivationHost<Activation> {
-  readonly type: string;
-}
-
 /** Stops the objects of one type that have not been used for `idleMs`. */
 export class IdleSweeper {
-  readonly #host: SweeperHost;
+  readonly #host: ActivationHost<Activation>;
   readonly #table: SweptTable;
   #cancel: Cancel | undefined;
   #offset = 0;
-  #hasWarned = false;
 
-  constructor(host: SweeperHost, table: SweptTable) {
+  constructor(host: ActivationHost<Activation>, table: SweptTable) {
     this.#host = host;
     this.#table = table;
   }
@@ -44,10 +38,8 @@ export class IdleSweeper {
       this.#sweep(idleMs);
       if (this.#table.size > 0 || !this.#table.handed.isEmpty) this.start();
     };
-    this.#cancel = this.#host.cluster.core.clock.after(
-      Math.max(10, everyMs),
-      sweep,
-      () => this.#oldestUseMs() + idleMs,
+    this.#cancel = this.#host.cluster.core.clock.after(Math.max(10, everyMs), sweep, () =>
+      this.#nextDueMs(idleMs),
     );
   }
 
@@ -64,15 +56,26 @@ export class IdleSweeper {
 
   #sweep(idleMs: number): void {
     const host = this.#host;
-    const beforeMs = monotonicNow(host.cluster.core.clock) - idleMs;
-    for (let shard = this.#offset; shard < SHARDS; shard += SWEEPS)
-      for (const activation of this.#table.activationsIn(shard)) {
-        if (activation.usedAtMs > beforeMs || !this.#mayStop(activation)) continue;
-        if (activation.state.isChanged) this.#dropped(idleMs);
-        host.deactivate(activation, "idle");
+    const { handed } = this.#table;
+    const nowMs = monotonicNow(host.cluster.core.clock);
+    for (let shard = this.#offset; shard < SHARDS; shard += SWEEPS) {
+      for (const activation of this.#table.activationsIn(shard))
+        if (activation.usedAtMs <= nowMs - idleMs && this.#mayStop(activation))
+          host.deactivate(activation, "idle");
+      for (const [text, entry] of handed.entriesOf(shard)) {
+        if (this.#expiryOf(entry) > nowMs || host.isClosing(shard)) continue;
+        handed.delete(shard, text);
+        if (!isRemnant(entry.records[0])) handed.keepIds(shard, text, answersOf(entry.records[0]), nowMs);
       }
+    }
     this.#offset = (this.#offset + 1) % SWEEPS;
-    if (this.#table.handed.expire(beforeMs, (shard) => host.isClosing(shard)) > 0) this.#dropped(idleMs);
+  }
+
+  /** A state without a store expires only if its definition sets `idleMs`. */
+  #expiryOf({ atMs, records }: HandoverEntry): number {
+    return (
+      atMs + (isRemnant(records[0]) ? KEEP_MS : (this.#host.definition.idleMs ?? Number.POSITIVE_INFINITY))
+    );
   }
 
   #mayStop({ alarm, hasOnAlarm, isIdle }: Activation): boolean {
@@ -81,19 +84,14 @@ export class IdleSweeper {
     return isIdle && (!hasOnAlarm || alarm.atMs === undefined || isFar);
   }
 
-  /** Nothing that a sweep could remove was last used before this time. */
-  #oldestUseMs(): number {
-    if (!this.#table.handed.isEmpty) return 0;
-    let oldestMs = Number.POSITIVE_INFINITY;
+  /** No sweep removes anything before this time. */
+  #nextDueMs(idleMs: number): number {
+    let dueMs = Number.POSITIVE_INFINITY;
     for (const activation of this.#table.activations())
-      if (this.#mayStop(activation)) oldestMs = Math.min(oldestMs, activation.usedAtMs);
-    return oldestMs;
-  }
-
-  #dropped(idleMs: number): void {
-    const { cluster, store, type } = this.#host;
-    if (store !== undefined || this.#hasWarned) return;
-    this.#hasWarned = true;
-    cluster.log.warn({ object: type, idleMs }, STATE_DROPPED);
+      if (this.#mayStop(activation)) dueMs = Math.min(dueMs, activation.usedAtMs + idleMs);
+    for (let shard = 0; shard < SHARDS; shard += 1)
+      for (const [, entry] of this.#table.handed.entriesOf(shard))
+        dueMs = Math.min(dueMs, this.#expiryOf(entry));
+    return dueMs;
   }
 }

@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { defineObject, memoryObjects, ObjectMovedError } from "../../../../src/index.ts";
+import { defineObject, memoryObjects } from "../../../../src/index.ts";
 import { onThreeNodes } from "../../node/three-nodes.ts";
 
 test("node.stop() skips onStop, and loses a state without a store", () =>
@@ -32,58 +32,6 @@ test.each(["self.end()", "the drain of its last host"])("%s loses an object's st
     b.host(Counter);
     expect(await counter.add()).toBe(1);
   }),
-);
-
-test("a retry with ageMs runs again once its deleted object has moved", () =>
-  onThreeNodes(async ([a, b, c], sim) => {
-    let runs = 0;
-    const Order = defineObject("order", {
-      state: () => 0,
-      calls: {
-        pay: (self) => (self.state = ++runs),
-        remove: (self) => self.end({ forget: true }),
-      },
-    });
-    a.host(Order, { store: sim.objects });
-    const beganAtMs = sim.nowMs;
-    const pay = () => c.object(Order, "x", { id: "payment", ageMs: Math.ceil(sim.nowMs - beganAtMs) }).pay();
-    await pay();
-    await c.object(Order, "x").remove();
-    await expect(pay()).rejects.toMatchObject({ outcome: "unknown" });
-    await a.drain();
-    b.host(Order, { store: sim.objects });
-    expect(await pay()).toBe(2);
-  }));
-
-test.each(["end", "delete", "import"])(
-  "after %s discards a state, only ageMs stops a retry, until a move",
-  { tags: "slow" },
-  (how) =>
-    onThreeNodes(async ([a, b, c], sim) => {
-      let runs = 0;
-      const Order = defineObject("order", {
-        state: () => 0,
-        calls: { pay: (self) => (self.state = ++runs), remove: (self) => self.end({ forget: true }) },
-      });
-      a.host(Order, { store: sim.objects });
-      const beganAtMs = sim.nowMs;
-      const withAge = () =>
-        c.object(Order, "x", { id: "payment", ageMs: Math.ceil(sim.nowMs - beganAtMs) }).pay();
-      const withoutAge = () => c.object(Order, "y", { id: "payment" }).pay();
-      await Promise.all([withAge(), withoutAge()]);
-      for (const key of ["x", "y"]) {
-        if (how === "end") await c.object(Order, key).remove();
-        else if (how === "delete") await c.states(Order).delete(key);
-        else await c.states(Order).import(JSON.stringify({ key, state: 7 }), { overwrite: true });
-      }
-      const error = await withAge().catch((thrown) => thrown);
-      expect(error).toBeInstanceOf(ObjectMovedError);
-      expect(error.outcome).toBe("unknown");
-      expect(await withoutAge()).toBe(3);
-      await a.drain();
-      b.host(Order, { store: sim.objects });
-      expect(await withAge()).toBe(4);
-    }),
 );
 
 test.each([

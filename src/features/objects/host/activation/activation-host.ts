@@ -6,7 +6,6 @@ import type { StoreClient } from "../../stores/client/store-client.ts";
 import type { Caller } from "../../turn.ts";
 import type { AnyDefinition, AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
 import type { TypeObserver } from "../type-telemetry.ts";
-import type { DeletedCalls } from "./deleted-calls.ts";
 
 /** The services that an activation needs from its host. */
 export interface ActivationHost<Activation> {
@@ -14,11 +13,12 @@ export interface ActivationHost<Activation> {
   readonly definition: AnyDefinition;
   readonly store: StoreClient | undefined;
   readonly observer: TypeObserver;
-  readonly deletedCalls: DeletedCalls;
   /** Number of activations that are running a call or hook. The activations update it. */
   runningTurns: number;
   /** True while a last host leaves, and the handlers and singletons of draining nodes have finished. */
   readonly staysForBacklog?: boolean;
+  /** Starts the search for stored alarms, which also delete remnants. */
+  searchAlarms(): void;
   /** Spawns the process that represents an activation and exits with it. */
   spawn(): Process;
   /** Returns a handle through which a local object calls another object. */

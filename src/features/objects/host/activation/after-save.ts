@@ -1,8 +1,9 @@
+import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
 import { runCaught } from "../../../../kernel/user-code.ts";
 import { Value } from "../../../../kernel/values/value.ts";
 import type { RunQueue } from "../../../../runtime/scheduling/run-queue.ts";
 import type { Span } from "../../../../runtime/telemetry/tracer.ts";
-import type { ObjectId } from "../../store.ts";
+import { NOT_STARTED } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { droppedAnswerError, readFailure } from "./answers.ts";
@@ -15,13 +16,14 @@ import type { Snapshot } from "./snapshot.ts";
 const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
 const EFFECT_FAILED = "A self.after() callback of an object threw an error.";
+const ID_REUSED =
+  "An earlier call had this id and other arguments, so this call was not run. Give each call its own id.";
 /** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
 const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
 
 type Effect = (state: never) => unknown;
 
 interface Owner {
-  readonly id: ObjectId;
   readonly state: ObjectState;
   readonly saver: Saver;
   readonly account: MemoryAccount;
@@ -57,11 +59,12 @@ export function answerWhenSaved(owner: Owner, turn: Turn, answer: Value): void {
 /** Replies to a repeated call with what the object remembers of it. @returns false if the call has to run */
 export function answerIfRepeated(owner: Owner, turn: Turn, host: ActivationHost<never>): boolean {
   if (turn.id === undefined) return false;
-  const known =
-    owner.state.answerTo(turn.id, turn.firstSentMs) ?? host.deletedCalls.answerTo(owner.id.key, turn);
+  const known = owner.state.answerTo(turn.id, turn.firstSentMs);
   if (known === undefined) return false;
-  const [, bytes, isDropped] = known;
-  if (isDropped === true && turn.isSend === true) answerWhenSaved(owner, turn, Value.undefined);
+  const [, bytes, isDropped, , , digest] = known;
+  if (typeof digest === "number" && turn.differsFrom?.(digest) === true)
+    turn.refuse([NOT_STARTED, new InvalidArgumentError("id", "(hidden)", "an id of its own", ID_REUSED)]);
+  else if (isDropped === true && turn.isSend === true) answerWhenSaved(owner, turn, Value.undefined);
   else if (isDropped === true && bytes.length > 0) turn.fail(...readFailure(bytes));
   else if (isDropped === true) turn.fail(droppedAnswerError(host.cluster.core.limits.answerBytes), true);
   else if (bytes.length === 0) turn.reportUnsaved("unknown", true);

@@ -23,6 +23,8 @@ export class MemoryAccount implements Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
   list: LruList<Evictable> | undefined;
+  /** True if an object without a store stops to free its memory. */
+  isEvicted = false;
   readonly hasOnStop: boolean;
   readonly #memory: ObjectMemory;
   readonly #owner: AccountOwner;
@@ -141,6 +143,7 @@ export class MemoryAccount implements Evictable {
     if (!this.#owner.evict()) return false;
     if (this.#isStored || this.#phase !== "open") return true;
     this.#phase = "evicted";
+    this.isEvicted = true;
     this.#memory.viewed.stopping.push(this);
     return true;
   }

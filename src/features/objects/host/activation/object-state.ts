@@ -7,11 +7,9 @@ import type { AnyDefinition } from "../../types.ts";
 import {
   type Answers,
   findAnswer,
-  idsIn,
   mayBeForgotten,
   type RememberedCall,
   STARTED_MARKER,
-  unknownIds,
   withAnswer,
 } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
@@ -21,8 +19,11 @@ import type { Saver } from "./saver.ts";
 import { Snapshot } from "./snapshot.ts";
 
 const NOT_DECODED: unique symbol = Symbol("not decoded");
+/** Calls without an `id` remove expired ids at most this often, because that decodes all of them. */
+const TRIM_MS = 3_600_000;
 
 interface StateHost {
+  readonly store: object | undefined;
   readonly definition: AnyDefinition;
   readonly cluster: { readonly core: NodeCore };
 }
@@ -54,6 +55,7 @@ export class ObjectState {
   failedIds: readonly string[] | undefined;
   /** False while the state is the one that `state()` returned. */
   isChanged: boolean;
+  isForgotten = false;
   readonly #host: StateHost;
   readonly #saver: Saver;
   readonly #account: MemoryAccount;
@@ -64,12 +66,12 @@ export class ObjectState {
   /** Size of the committed state if it has its own buffer. Zero if it is a view of the latest record. */
   #extraBytes: number;
   #answers: Answers;
+  #trimAtMs = 0;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
   #readView: ReadView | undefined;
   /** The record that holds the initial state, if it was saved only for a read and no call has used it. */
   #savedForRead: ObjectRecord | undefined;
-  #isForgotten = false;
 
   constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
     const { answers, isUnsaved, schemaError, state } = loaded;
@@ -131,7 +133,7 @@ export class ObjectState {
 
   /** True if the state was deleted from the store, or was deleted before it was ever saved. */
   get isDeleted(): boolean {
-    return this.#isForgotten && this.#saver.saved === undefined;
+    return this.isForgotten && this.#saver.saved === undefined;
   }
 
   /** Discards the decoded copy at the end of a call, along with any uncommitted changes. */
@@ -141,8 +143,8 @@ export class ObjectState {
     this.failedIds = undefined;
   }
 
-  get callIds(): readonly string[] {
-    return idsIn(this.#answers);
+  get answers(): Answers {
+    return this.#answers;
   }
 
   /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
@@ -162,7 +164,7 @@ export class ObjectState {
    * @throws InvalidArgumentError, LimitExceededError if the state cannot be saved; nothing has changed in that case
    */
   commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
-    if (this.#isForgotten) return false;
+    if (this.isForgotten) return false;
     const encoded = this.#encode();
     const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
     const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
@@ -176,7 +178,7 @@ export class ObjectState {
 
   /** Saves that a call has failed. If that is impossible, the next call of its sequence saves it in `failedIds`. */
   saveFailure(failure: RememberedCall): void {
-    if (this.#isForgotten || this.#schemaError !== undefined) return;
+    if (this.isForgotten || this.#schemaError !== undefined) return;
     const { isUntouched } = this;
     // Only a call that takes effect needs them. A client can send any number that fail.
     this.failedIds = undefined;
@@ -192,16 +194,18 @@ export class ObjectState {
   /** Saves the state if a reload could give a different one. Used before a call reveals the state to others. */
   ensureSaved(): void {
     this.#savedForRead = undefined;
-    if (this.#isUnsaved && !this.#isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
+    if (this.#isUnsaved && !this.isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
   }
 
   /**
    * Deletes the state, even if it fails the schema. @throws if the call's final state, which `self.after` gets, cannot be encoded
    */
-  forget(): void {
+  forget(answer?: RememberedCall, remnantOf?: (answers: Answers) => ObjectRecord): void {
     if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
-    if (this.#isForgotten) return;
-    this.#isForgotten = true;
+    if (this.isForgotten) return;
+    this.isForgotten = true;
+    this.#answers = this.#answersWith(answer);
+    this.#saver.remnant = remnantOf?.(this.#answers);
     this.#saver.change(undefined);
   }
 
@@ -240,9 +244,10 @@ export class ObjectState {
    */
   deleteIfUnused(key: Key): Promise<void> | undefined {
     this.#saver.deleteIfEmpty();
-    if (this.#savedForRead === undefined) return undefined;
     const isOnlyRead = (): boolean =>
-      this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
+      this.#saver.latest !== undefined &&
+      (this.#savedForRead === this.#saver.latest ||
+        (this.#host.store === undefined && !this.isChanged && this.#answers === undefined));
     const compare = async (): Promise<void> => {
       const fresh = await inEmptyContext(() => this.definition.state(key), this.#host.cluster.core.clock);
       const stored = applySchema(this.definition, encodeState(fresh));
@@ -260,29 +265,35 @@ export class ObjectState {
     return isSameState(encoded, this.#committed) ? undefined : applySchema(this.definition, encoded);
   }
 
-  #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
-    const { clock, limits } = this.#host.cluster.core;
+  #answersWith(answer: RememberedCall | undefined): Answers {
     let answers = this.#answers;
-    if (answer !== undefined || answers !== undefined) {
-      const { wallMs } = clock.now();
-      for (const id of unknownIds(answers, this.failedIds ?? []))
+    if (answer === undefined && answers === undefined) return undefined;
+    const { clock, limits } = this.#host.cluster.core;
+    const { wallMs } = clock.now();
+    if (answer === undefined && wallMs < this.#trimAtMs) return answers;
+    if (answer === undefined) this.#trimAtMs = wallMs + TRIM_MS;
+    for (const id of this.failedIds ?? [])
+      if (findAnswer(answers, id) === undefined)
         answers = withAnswer(answers, [id, STARTED_MARKER], undefined, limits.answerBytes, wallMs);
-      answers = withAnswer(answers, answer, this.argumentsDigest, limits.answerBytes, wallMs);
-    }
+    return withAnswer(answers, answer, this.argumentsDigest, limits.answerBytes, wallMs);
+  }
+
+  #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
+    const answers = this.#answersWith(answer);
     const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.
-    const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
+    const state =
+      (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers, answer !== undefined);
     this.#isUnsaved = false;
     this.#saver.change({ version: this.definition.version ?? 1, alarmMs, state });
     this.#updateMemory();
   }
 
   /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
-  #pack(changed: Value | undefined, answers: Uint8Array | undefined): Uint8Array {
+  #pack(changed: Value | undefined, answers: Answers, hasAnswer: boolean): Uint8Array {
     const packed = packState((changed ?? this.#committed).bytes, answers);
     // Saving an unchanged state must not fail.
-    if (changed !== undefined || answers !== this.#answers)
-      this.#account.checkGrowth(packed.bytes.length - this.#bytes());
+    if (changed !== undefined || hasAnswer) this.#account.checkGrowth(packed.bytes.length - this.#bytes());
     if (changed === undefined) this.#committed.bytes = packed.state;
     else this.#committed = new Snapshot(packed.state);
     this.#answers = packed.answers;

@@ -48,6 +48,8 @@ export class NotSavedError extends Error {
 
 /** Writes the changes of one activation to its store, and runs the callbacks that wait for them. */
 export class Saver {
+  /** What the store gets in place of a deletion. */
+  remnant: ObjectRecord | undefined;
   readonly #owner: SaverOwner;
   readonly #turn: bigint;
   readonly #tracker: SaveTracker;
@@ -64,7 +66,11 @@ export class Saver {
   /** When the last caller gives up, on the monotonic clock. */
   #awaitedUntilMs = 0;
 
-  constructor(owner: SaverOwner, { record, turn }: Claimed) {
+  constructor(
+    owner: SaverOwner,
+    { record, remnant, turn }: Claimed & { readonly remnant?: ObjectRecord | undefined },
+  ) {
+    this.remnant = remnant;
     this.#owner = owner;
     this.#turn = turn;
     this.#tracker = new SaveTracker(record);
@@ -224,7 +230,7 @@ export class Saver {
 
   #send(
     { store }: StoreClient,
-    { record, seq }: Save,
+    { record = this.remnant, seq }: Save,
     span: WorkSpan | undefined,
     request: StoreRequest,
   ): unknown {

@@ -1,6 +1,8 @@
 import type { Evictable, ObjectMemory } from "../../eviction/object-memory.ts";
 import type { ObjectRecord } from "../../store.ts";
-import { isViewed } from "../activation/record.ts";
+import type { Answers } from "../activation/answers.ts";
+import { asViewed, isViewed } from "../activation/record.ts";
+import { isRemnant, packRemnant, remnantText } from "../activation/remnant.ts";
 
 /** Estimated memory of one entry besides its key and state bytes. */
 const ENTRY_BYTES = 512;
@@ -8,7 +10,7 @@ const ENTRY_BYTES = 512;
 /** Records of objects without a store, each with its key string. */
 export type HandoverRecords = readonly (readonly [string, ObjectRecord])[];
 
-interface HandoverEntry {
+export interface HandoverEntry {
   /** There can be several after a network split, if the type has `merge`. */
   readonly records: readonly ObjectRecord[];
   readonly atMs: number;
@@ -41,8 +43,24 @@ export class HandoverStates {
     return this.#shards.get(shard)?.get(text)?.records ?? [];
   }
 
-  keysOf(shard: number): Iterable<string> {
-    return this.#shards.get(shard)?.keys() ?? [];
+  /** Returns the state of an object, or else its remnant. */
+  recordOf(shard: number, text: string): ObjectRecord | undefined {
+    return this.get(shard, text)[0] ?? this.get(shard, remnantText(text)).at(-1);
+  }
+
+  /** Returns the keys of the states, without those of remnants. */
+  keysOf(shard: number): readonly string[] {
+    return [...this.entriesOf(shard)].flatMap(([text, { records }]) => (isRemnant(records[0]) ? [] : text));
+  }
+
+  entriesOf(shard: number): Iterable<readonly [text: string, entry: HandoverEntry]> {
+    return this.#shards.get(shard) ?? [];
+  }
+
+  /** Keeps the ids of a deleted state. They may be evicted, so that they never take the room of a new object. */
+  keepIds(shard: number, text: string, answers: Answers, atMs: number): void {
+    if (answers !== undefined)
+      this.set(shard, remnantText(text), [asViewed({ version: 1, state: packRemnant(answers) })], atMs);
   }
 
   set(shard: number, text: string, records: readonly ObjectRecord[], atMs: number): void {
@@ -73,22 +91,8 @@ export class HandoverStates {
     return shardStates.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
   }
 
-  /** Removes the states that arrived at or before `beforeMs`, and returns their number. */
-  expire(beforeMs: number, isKept: (shard: number) => boolean): number {
-    let expired = 0;
-    for (const [shard, shardStates] of this.#shards) {
-      if (isKept(shard)) continue;
-      for (const [text, { atMs }] of shardStates) {
-        if (atMs > beforeMs) continue;
-        this.delete(shard, text);
-        expired += 1;
-      }
-    }
-    return expired;
-  }
-
   clear(): void {
-    this.expire(Number.POSITIVE_INFINITY, () => false);
+    for (const shard of this.#shards.keys()) this.takeShard(shard);
   }
 
   #markViewed(shard: number, text: string, bytes: number, usedAtMs: number): Evictable {

@@ -1,8 +1,9 @@
-import type { Claimed } from "../../store.ts";
+import type { Claimed, ObjectRecord } from "../../store.ts";
 import { callbackName } from "../../turn.ts";
 import type { ActivationHost } from "../activation/activation-host.ts";
 import { type LoadedState, loadState, type RunHook } from "../activation/load-state.ts";
 import { OBJECT_BYTES } from "../activation/memory-account.ts";
+import { answersOf, hasRecentCall, isRemnant } from "../activation/remnant.ts";
 import type { AlarmStarts } from "../alarms/alarm-starts.ts";
 import type { HandoverStates } from "../shards/handover-states.ts";
 import type { StoreProbe } from "../store/store-probe.ts";
@@ -20,7 +21,9 @@ export interface StartParts extends StartContext {
 
 /** The result of loading or creating a state. A part is undefined if the start was given up before it. */
 export interface Attempt {
-  readonly claimed: Claimed | undefined;
+  /** `remnant` is set if the state was deleted less than a day ago. */
+  readonly claimed: (Claimed & { readonly remnant?: ObjectRecord | undefined }) | undefined;
+  readonly wasDeleted?: boolean;
   readonly loaded: LoadedState | undefined;
 }
 
@@ -33,16 +36,20 @@ export async function attemptStart(
 ): Promise<Attempt | undefined> {
   const { cluster, observer } = parts.host;
   const { id } = starting;
-  let claimed: Claimed | undefined;
+  let claimed: Attempt["claimed"];
   try {
     // Also yields without a store: if a call was waiting for the shard, the handed-over state is delivered right after that call.
     claimed = await claim(parts, starting, text, token);
   } finally {
     parts.alarmStarts.loaded(text);
   }
-  if (parts.loader === undefined) claimed = { turn: 0n, record: parts.handed.get(id.shard, text)[0] };
+  if (parts.loader === undefined) claimed = { turn: 0n, record: parts.handed.recordOf(id.shard, text) };
   else if (claimed !== undefined) parts.host.storeProbe?.onLoaded();
   if (claimed === undefined || starting.hasEnded) return { claimed, loaded: undefined };
+  const wasDeleted = isRemnant(claimed.record);
+  const answers = wasDeleted ? answersOf(claimed.record) : undefined;
+  const remnant = hasRecentCall(answers, cluster.core.clock.now().wallMs) ? claimed.record : undefined;
+  if (wasDeleted) claimed = { turn: claimed.turn, remnant };
   const run: RunHook = (name, hook) => {
     starting.enterHook(name);
     const site = { describe: () => callbackName(id, name) };
@@ -63,7 +70,8 @@ export async function attemptStart(
   } finally {
     cluster.memory.add(-bytes);
   }
-  return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded };
+  if (remnant !== undefined) loaded = { ...loaded, answers };
+  return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded, wasDeleted };
 }
 
 function claim(parts: StartParts, starting: StartingObject, text: string, token: bigint | undefined) {

@@ -94,7 +94,7 @@ test("a call that failed after saving is not rerun with the same idempotency id"
   expect(await shells.until(named("one").pay(0))).toBe(1);
   expect(await shells.until(named("one").pay(0))).toBe(1);
   expect(await shells.until(failureOf(named("two").pay(0, true)))).toBeInstanceOf(CallFailedError);
-  expect(await shells.until(failureOf(named("two").pay(0)))).toMatchObject({ outcome: "unknown" });
+  expect(await shells.until(failureOf(named("two").pay(0, true)))).toMatchObject({ outcome: "unknown" });
   const third = failureOf(named("three").pay(30_000));
   await shells.run(1_000);
   b.host(Purse, { store });

@@ -31,7 +31,7 @@ test.each<[string, object, boolean, boolean]>([
     get size() {
       return objects.size;
     },
-    handed: { isEmpty: true, expire: () => 0 },
+    handed: { isEmpty: true, entriesOf: () => [] },
     activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
   };
   const sweeper = new IdleSweeper(host as never, table as never);

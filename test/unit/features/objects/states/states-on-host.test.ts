@@ -30,7 +30,7 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
     ownsShard: () => is.owner,
     accepts: () => is.accepting,
     tokenOf: () => 9n,
-    deletedCalls: { add() {} },
+    searchAlarms() {},
     deactivate: vi.fn(),
   };
   const context = { isAwaited: () => is.awaited };
@@ -95,9 +95,9 @@ test.each(CHANGES)("%s (in-memory object)", async (_label, former, record, overw
     kept = records;
   };
   const change = fakeHost().changeTo(record, overwrite);
-  expect(await change.apply({ handed: { get: () => kept, set, delete: set } } as never)).toBe(
-    result === "changed",
-  );
+  expect(
+    await change.apply({ handed: { recordOf: () => kept[0], keepIds() {}, set, delete: set } } as never),
+  ).toBe(result === "changed");
   expect([await replyOf(change), kept[0]]).toEqual([done(result), result === "changed" ? record : former]);
 });
 

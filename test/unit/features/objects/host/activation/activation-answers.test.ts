@@ -7,7 +7,6 @@ import {
   type RememberedCall,
   readFailure,
   STARTED_MARKER,
-  unknownIds,
   withAnswer,
 } from "../../../../../../src/features/objects/host/activation/answers.ts";
 import {
@@ -21,7 +20,8 @@ import {
 import { pack, unpack } from "../../../../../../src/kernel/values/msgpack.ts";
 import { activate, callOf, recordOf, setTo } from "./activation-fakes.ts";
 
-const NOW_MS = 100_000;
+const NOW_MS = 100_000_000;
+const DAY_MS = 86_400_000;
 const callsIn = (answers: Answers) => unpack(answers as Buffer) as RememberedCall[];
 const answersOf = (count: number, atMs: number | undefined, bytes = 1): Buffer =>
   Buffer.from(
@@ -36,18 +36,18 @@ const add = (answers: Answers, id: string, bytes = 1, maxBytes = 2 ** 20) =>
   withAnswer(answers, [id, new Uint8Array(bytes)], 9, maxBytes, NOW_MS);
 
 test.each([
-  ["keeps all calls of the last 15 s", 96, NOW_MS - 14_999, 97, 0],
-  ["drops calls after 15 s, except for the last 64", 96, NOW_MS - 15_000, 64, NOW_MS - 15_000],
-  ["is pruned only at every 32nd call", 95, 1, 96, 0],
-  ["never keeps more than 1,024 calls", 1_024, NOW_MS - 1, 993, NOW_MS - 1],
-  ["keeps the last 64 calls that an earlier release stored", 64, undefined, 64, NOW_MS],
+  ["keeps all calls of the last day", 95, NOW_MS - DAY_MS + 1, 96, 0],
+  ["drops calls after a day, except for the last 64", 95, NOW_MS - DAY_MS, 64, NOW_MS - DAY_MS],
+  ["is pruned only at every 32nd call", 96, 1, 97, 0],
+  ["is pruned to 1,024 calls", 1_055, NOW_MS - 1, 1_024, NOW_MS - 1],
+  ["keeps the last 64 calls that an earlier release stored", 95, undefined, 64, NOW_MS],
 ])("an object's deduplication log %s", (_label, count, atMs, kept, forgottenMs) => {
   const calls = callsIn(add(answersOf(count, atMs), "new"));
   expect([calls.length, calls[0]?.[4], calls.at(-1)?.[0]]).toEqual([kept, forgottenMs, "new"]);
 });
 
 test("a retry is a possible duplicate if first sent within 5 s after the newest forgotten call", () => {
-  const answers = add(answersOf(96, 1_000), "new");
+  const answers = add(answersOf(95, 1_000), "new");
   expect([6_000, 6_001].map((sentMs) => mayBeForgotten(answers, sentMs, NOW_MS))).toEqual([true, false]);
   const others = [undefined, answersOf(96, 1_000), answersOf(63, undefined), answersOf(64, undefined)];
   expect(others.map((other) => mayBeForgotten(other, 0, NOW_MS))).toEqual([false, false, false, true]);
@@ -64,14 +64,12 @@ test.each([2, 20])(
 test("a cached call result is not found by a prefix of its call id", () => {
   const answers = add(undefined, "order 12");
   expect([findAnswer(answers, "order 12")?.[5], findAnswer(answers, "order 1")]).toEqual([9, undefined]);
-  expect(unknownIds(answers, ["order 1", "order 12"])).toEqual(["order 1"]);
-  expect(unknownIds(undefined, ["order 1"])).toEqual(["order 1"]);
 });
 
 test.each([
   ["keeps the newest results that fit in limits.answerBytes", 20, 100, 1_000, 10],
-  ["holds more than 64 results only while they fit in 64 KiB", 96, 1_024 - 256, 2 ** 20, 85],
-  ["keeps the last 64 results even if they exceed 64 KiB", 96, 2_000, 2 ** 20, 64],
+  ["holds more than 64 results only while they fit in 64 KiB", 95, 1_024 - 256, 2 ** 20, 85],
+  ["keeps the last 64 results even if they exceed 64 KiB", 95, 2_000, 2 ** 20, 64],
 ])("an object's result cache %s", (_label, count, bytes, maxBytes, kept) => {
   const calls = callsIn(add(answersOf(count, NOW_MS, bytes), "new", bytes, maxBytes));
   expect(calls.map(([, { length }, isDropped]) => [length, isDropped])).toEqual([

@@ -2,7 +2,6 @@ import { vi } from "vitest";
 import { ObjectCounts } from "../../../../../../src/features/objects/counts.ts";
 import { ObjectMemory } from "../../../../../../src/features/objects/eviction/object-memory.ts";
 import { Activation } from "../../../../../../src/features/objects/host/activation/activation.ts";
-import { DeletedCalls } from "../../../../../../src/features/objects/host/activation/deleted-calls.ts";
 import { loadState } from "../../../../../../src/features/objects/host/activation/load-state.ts";
 import {
   encodeState,
@@ -119,7 +118,7 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     cluster,
     definition,
     store: isStored ? store.client : undefined,
-    deletedCalls: new DeletedCalls(),
+    searchAlarms: vi.fn(),
     runningTurns: 0,
     observer: {
       hook: (_id: object, turn: Turn) => turn,

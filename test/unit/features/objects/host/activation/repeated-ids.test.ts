@@ -18,54 +18,42 @@ const Cart = defineObject("cart", {
   },
 });
 
-function warningsOf({ log }: Shells): readonly unknown[] {
-  return log.filter(({ message }) => message.includes("arguments differ")).map(({ details }) => details);
-}
+const REUSED = { code: "CALL_FAILED", outcome: "none", cause: { code: "INVALID_ARGUMENT", path: "id" } };
 
-test("reusing a call id with different arguments warns once per method, without logging the arguments", async () => {
+test("a call that reuses an id with other arguments fails without running", async () => {
   const { nodes, shells, store } = await startCluster("ids", "a");
   nodes[0].host(Cart, { store });
   const cart = nodes[0].object(Cart, "x", { id: "request" });
-  // The duplicate calls arrive before the first call has been saved.
-  const added = Promise.all([cart.add("milk"), cart.add("secret"), cart.add("tea")]);
-  expect(await shells.until(added)).toEqual([1, 1, 1]);
-  for (const item of ["milk", "secret"]) await failureOf(shells.until(cart.pay(item)));
-  expect(warningsOf(shells)).toMatchObject([
-    { object: "cart", key: "x", method: "add" },
-    { object: "cart", key: "x", method: "pay" },
-  ]);
-  expect(JSON.stringify(shells.log)).not.toMatch(/milk|secret/);
+  // The later calls arrive before the first has been saved.
+  const added = Promise.all([cart.add("milk"), failureOf(cart.add("tea")), cart.add("milk")]);
+  expect(await shells.until(added)).toMatchObject([1, REUSED, 1]);
+  const pay = (item: string) => failureOf(shells.until(nodes[0].object(Cart, "x", { id: "pay" }).pay(item)));
+  expect([await pay("milk"), await pay("tea")]).toMatchObject([{ outcome: "unknown" }, REUSED]);
 });
 
 test.each([
   ["reload", memoryObjects()],
   ["move", undefined],
-])(
-  "after a %s, reusing a call's idempotency id logs a warning only if the arguments differ",
-  async (_, store) => {
-    const { nodes, shells } = await startCluster("ids", "a", "b");
-    const [a, b] = nodes;
-    a.host(Cart, { store });
-    const cart = b.object(Cart, "x", { id: "request" });
-    await shells.until(cart.add({ name: "milk", count: 1 }));
-    for (let id = 0; id < 40; id += 1) await shells.until(b.object(Cart, "x", { id: `${id}` }).add(id));
-    b.host(Cart, { store });
-    await shells.until(a.drain());
-    await shells.until(cart.add({ count: 1, name: "milk" }));
-    expect(warningsOf(shells)).toEqual([]);
-    await shells.until(cart.add({ count: 2, name: "milk" }));
-    expect(warningsOf(shells)).toHaveLength(1);
-  },
-);
+])("after a %s, a call that reuses an id fails only if the arguments differ", async (_, store) => {
+  const { nodes, shells } = await startCluster("ids", "a", "b");
+  const [a, b] = nodes;
+  a.host(Cart, { store });
+  const cart = b.object(Cart, "x", { id: "request" });
+  await shells.until(cart.add({ name: "milk", count: 1 }));
+  for (let id = 0; id < 40; id += 1) await shells.until(b.object(Cart, "x", { id: `${id}` }).add(id));
+  b.host(Cart, { store });
+  await shells.until(a.drain());
+  await shells.until(cart.add({ count: 1, name: "milk" }));
+  expect(await failureOf(shells.until(cart.add({ count: 2, name: "milk" })))).toMatchObject(REUSED);
+});
 
-test("a reused call id with different arguments warns even if the cached result was dropped", async () => {
+test("a reused call id with different arguments fails even if the cached result was dropped", async () => {
   const shells = new Shells("ids");
   const node = await shells.start("a", { limits: { answerBytes: 2_000 } });
   node.host(Cart);
   const echo = (id: string, text: string) => shells.until(node.object(Cart, "x", { id }).echo(text));
   for (const id of ["a", "b", "c"]) await echo(id, id.repeat(1_500));
-  expect(await failureOf(echo("b", "other"))).toMatchObject({ cause: { code: "LIMIT_EXCEEDED" } });
-  expect(warningsOf(shells)).toHaveLength(1);
+  expect(await failureOf(echo("b", "other"))).toMatchObject(REUSED);
 });
 
 test("equal call arguments have the same hash", () => {

@@ -129,31 +129,24 @@ test("a node short of memory evicts a handed-over state only if no call ever cha
   expect(states.size).toBe(4);
   memory.viewed.evict("storeless", 10, yes);
   expect([[...states.keysOf(1)], states.size]).toEqual([["changed later", "deleted"], 3]);
-  expect([
-    states.expire(-60_001, () => false),
-    states.expire(-60_000, () => false),
-    memory.storelessBytes,
-  ]).toEqual([0, 3, 0]);
+  states.clear();
+  expect(memory.storelessBytes).toBe(0);
 });
 
-test("a handed-over state that is never used expires, unless its shard is moving", () => {
+test("a handed-over state that is never used expires after idleMs, unless its shard is moving", () => {
   const { clock, memory } = setUpMemory();
-  const [handed, warn, closing] = [new HandoverStates(memory), vi.fn(), new Set([2])];
+  const [handed, closing] = [new HandoverStates(memory), new Set([2])];
   const host = {
-    cluster: { core: { clock }, log: { warn } },
-    type: "t",
+    cluster: { core: { clock } },
     definition: { idleMs: 100 },
     isClosing: (shard: number) => closing.has(shard),
   };
   for (const shard of [1, 2]) handed.set(shard, "a", [RECORD], 0);
   new IdleSweeper(host as never, { size: 0, handed, activations: () => [], activationsIn: () => [] }).start();
-  const sizes = [99, 1, 9, 1].map((ms, step) => {
+  const sizes = [99, 320, 320].map((ms, step) => {
     if (step === 2) closing.clear();
     clock.advanceBy(ms);
     return handed.size;
   });
-  expect([sizes, clock.pending]).toEqual([[2, 1, 1, 0], 0]);
-  expect(warn.mock.calls).toEqual([
-    [{ object: "t", idleMs: 100 }, expect.stringContaining("its state was dropped")],
-  ]);
+  expect([sizes, clock.pending]).toEqual([[2, 1, 0], 0]);
 });

@@ -6,6 +6,7 @@ import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
 import {
   type Answers,
+  callsIn,
   findAnswer,
   mayBeForgotten,
   type RememberedCall,
@@ -272,8 +273,9 @@ export class ObjectState {
     const { wallMs } = clock.now();
     if (answer === undefined && wallMs < this.#trimAtMs) return answers;
     if (answer === undefined) this.#trimAtMs = wallMs + TRIM_MS;
+    const known = this.failedIds?.length ? new Set(callsIn(answers).map(([id]) => id)) : undefined;
     for (const id of this.failedIds ?? [])
-      if (findAnswer(answers, id) === undefined)
+      if (known?.has(id) === false)
         answers = withAnswer(answers, [id, STARTED_MARKER], undefined, limits.answerBytes, wallMs);
     return withAnswer(answers, answer, this.argumentsDigest, limits.answerBytes, wallMs);
   }

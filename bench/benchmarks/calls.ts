@@ -94,7 +94,7 @@ export const hotObject: Benchmark = {
   ours: objects(
     "calls to one object of another node, which saves to one Redis server",
     ({ node }) => node.object(Counter, "hot").add(),
-    ({ redisUrls: [url = ""] }) => redisObjects(url, { mayLoseStates: true }),
+    ({ redisUrls: [url = ""] }) => redisObjects(url, { mayLoseStates: true, namespace: "bench" }),
   ),
   references: [plainRequest],
 };

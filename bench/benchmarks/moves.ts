@@ -30,7 +30,7 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
     async open({ index, url, redisUrls, keep }: Place): Promise<Part> {
       const setup = { url, redisUrls, cluster, strict };
       const node = keep(await startObjectNode(setup, `place-${index}`));
-      const store = redisObjects(redisUrls[0] ?? "", { mayLoseStates: true });
+      const store = redisObjects(redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" });
       const adder = ({ number }: Round): Add => {
         const Counter = counterOf(setup, number);
         return (item, id) =>

@@ -42,7 +42,7 @@ export async function recovery(place: Place, row: string, everyMs: number, crowd
   const [redisUrl = ""] = place.redisUrls;
   const requests = countRequests(node);
   const http = createServer();
-  const store = redisObjects(redisUrl, { mayLoseStates: true });
+  const store = redisObjects(redisUrl, { mayLoseStates: true, namespace: "bench" });
   const app = createRooms(node, row, store).attach(http);
   const port = await listen(http);
   keep({

@@ -9,7 +9,7 @@ const setup = JSON.parse(process.argv[2] ?? "") as ObjectHostSetup;
 const round = Number(process.argv[3]);
 const node = await startObjectNode(setup, `leaver-${round}`);
 node.host(counterOf(setup, round), {
-  store: redisObjects(setup.redisUrls[0] ?? "", { mayLoseStates: true }),
+  store: redisObjects(setup.redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" }),
   deployment: 1,
 });
 process.once("message", () => void node.drain().then(() => process.send?.("drained")));

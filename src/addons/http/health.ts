@@ -159,15 +159,17 @@ export class Readiness {
   }
 
   /**
-   * Fails only until the first answer of one of Rollcall's own stores. A later outage hits all nodes, and taking them all out of
-   * service would not help.
+   * Fails until one of Rollcall's own stores has answered, and is known to be the one in use. A later outage hits all nodes, and
+   * taking them all out of service would not help.
    */
   #checkStores(): Promise<readonly Check[]> {
-    const awaitsStore = (type: string): boolean =>
-      this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
     return this.#poll("stores", () => {
-      const type = Object.keys(this.#node.stats().objects.byType).find(awaitsStore);
-      return type === undefined ? undefined : `The store of type ${quote(type)} has not answered yet.`;
+      for (const type of Object.keys(this.#node.stats().objects.byType)) {
+        const [meta] = this.#node.groups.localMembers(groupOf(type)).map(hostMetaOf);
+        const problem = meta?.hasOtherStore ? "is not that of the other hosts" : "has not answered yet";
+        if (meta?.isUnready === true) return `The store of type ${quote(type)} ${problem}.`;
+      }
+      return undefined;
     });
   }
 

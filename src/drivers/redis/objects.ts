@@ -1,5 +1,6 @@
 import type { ObjectStore } from "../../features/objects/store.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
+import { DEFAULT_LOCATION } from "../../features/objects/stores/owner.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { RedisClient } from "./objects/duplicate.ts";
 import { checkRedisObjects, type RedisObjectsOptions } from "./objects/options.ts";
@@ -21,7 +22,9 @@ export function redisObjects(
   options: RedisObjectsOptions = {},
 ): ObjectStore & AsyncDisposable {
   const settings = checkRedisObjects(server, options);
-  return withLocation(new RedisObjectStore(settings), () => {
+  const store = new RedisObjectStore(settings);
+  if (options.namespace === undefined) Reflect.set(store, DEFAULT_LOCATION, 'namespace: "default"');
+  return withLocation(store, () => {
     if (typeof server === "string") return ["redis", settings.namespace, server];
     const { db, host, port } = looseFields<"db" | "host" | "port">(looseFields<"options">(server).options);
     return ["redis", settings.namespace, host, port, db];

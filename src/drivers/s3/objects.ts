@@ -3,6 +3,7 @@ import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
 import type { ObjectStore } from "../../features/objects/store.ts";
 import { withLocation } from "../../features/objects/stores/location.ts";
+import { DEFAULT_LOCATION } from "../../features/objects/stores/owner.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
 import { hasMethod } from "../../kernel/validation/unknown-fields.ts";
 import { BucketFiles } from "./bucket.ts";
@@ -40,5 +41,6 @@ export function s3Objects(options: S3ObjectsOptions): ObjectStore {
   const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, EXPECTED);
   const random = new SystemRandom();
   const store = new S3ObjectStore(new BucketFiles(client, bucket, prefix, random), random);
+  if (options.prefix === undefined) Reflect.set(store, DEFAULT_LOCATION, `prefix: "${prefix}"`);
   return withLocation(store, () => ["s3", bucket, prefix]);
 }

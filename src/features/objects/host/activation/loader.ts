@@ -103,7 +103,8 @@ export class Loader {
         send: (request) => {
           sent += 1;
           reserve?.(start.expectedBytes());
-          return sendInSpan(span, request, () => client.store.claim(id, token, request));
+          const claim = (): unknown => client.store.claim(id, token, request);
+          return sendInSpan(span, request, () => client.ifOwned(request, claim));
         },
         read: (reply) => this.#read(reply, reserve !== undefined),
       });

@@ -194,7 +194,7 @@ export class AlarmSearch {
       isWanted: () => !signal.aborted,
       bytes: () => 0,
       timeoutMs: () => readTimeoutMs(timeouts),
-      send,
+      send: (request) => this.#client.ifOwned(request, send),
       read,
     });
   }

@@ -198,7 +198,8 @@ export class StoreProbe {
   #claim(timeoutMs: number): Promise<StoreResult<unknown>> {
     const { client, type } = this.#options;
     const id = { type, key: PROBE_KEY, shard: shardOf(type, PROBE_KEY) };
-    const claim = (request: StoreRequest): unknown => client.store.claim(id, undefined, request);
+    const claim = (request: StoreRequest): unknown =>
+      client.ifOwned(request, () => client.store.claim(id, undefined, request));
     return this.#ask(timeoutMs, claim, () => this.#onKeyTaken());
   }
 

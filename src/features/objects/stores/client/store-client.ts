@@ -1,8 +1,10 @@
 import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../../../../kernel/random.ts";
 import type { Gauges } from "../../../../kernel/telemetry/gauges.ts";
-import type { Clock } from "../../../../kernel/time/clock.ts";
+import { type Clock, pause } from "../../../../kernel/time/clock.ts";
 import { MissedDeadlines } from "../../../../runtime/overload/missed-deadlines.ts";
-import type { ObjectStore } from "../../store.ts";
+import type { ObjectStore, StoreRequest } from "../../store.ts";
+import { CachedCheck } from "../cached-check.ts";
+import { claimLocation, DEFAULT_LOCATION } from "../owner.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
 
@@ -11,6 +13,8 @@ import { type StoreLimits, StoreQueue } from "./queue.ts";
  * queue gains nothing, and each error of the estimate would make calls late.
  */
 const QUEUE_SHARE = { burst: 0.95, overload: 0.7 } as const;
+/** Hosts that claim a location together supersede each other's claims until they pause for different times. */
+const OWNER_RETRY_MS = { first: 20, last: 1_000 } as const;
 
 /** The store operations that a new call would have to wait for. */
 export interface StoreNeeds {
@@ -34,6 +38,7 @@ export class StoreClient {
   readonly missed = new MissedDeadlines();
   readonly #random: Random;
   readonly #progress = new StoreProgress();
+  readonly #owner: CachedCheck | undefined;
 
   /** @param loadBytes the part of the object memory that loads in flight may use */
   constructor(
@@ -42,6 +47,7 @@ export class StoreClient {
     random: Random,
     limits: StoreLimits,
     loadBytes = limits.storeBytes,
+    cluster = "",
   ) {
     const progress = this.#progress;
     this.store = store;
@@ -53,6 +59,19 @@ export class StoreClient {
     this.saves = new StoreQueue(clock, progress, limits);
     this.searches = new StoreQueue(clock, progress, limits);
     this.#random = random;
+    // A user's proxy may return a function for every property.
+    if (typeof Reflect.get(store, DEFAULT_LOCATION) !== "string") return;
+    this.#owner = new CachedCheck(async (request) => {
+      for (let tries = 0; !(await claimLocation(store, cluster, request)); tries += 1) {
+        await pause(clock, this.backoffMs(OWNER_RETRY_MS, tries), request.signal);
+        request.signal.throwIfAborted();
+      }
+    });
+  }
+
+  /** Sends a request, unless the store belongs to another cluster. Only the node's first requests wait for that check. */
+  ifOwned(request: StoreRequest, send: (request: StoreRequest) => unknown): unknown {
+    return this.#owner?.ensure(request)?.then(() => send(request)) ?? send(request);
   }
 
   /** True if the store is at its capacity, so that calls may have to be refused. */

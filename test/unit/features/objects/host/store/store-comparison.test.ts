@@ -1,5 +1,12 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { defineObject, memoryObjects, type ObjectStore } from "../../../../../../src/index.ts";
+import { groupOf, hostMetaOf } from "../../../../../../src/features/objects/host-meta.ts";
+import {
+  type Claimed,
+  type ClusterNode,
+  defineObject,
+  memoryObjects,
+  type ObjectStore,
+} from "../../../../../../src/index.ts";
 import { Shells } from "../../../../../support/clusters/shells.ts";
 import { hang } from "../host-fakes.ts";
 
@@ -33,15 +40,87 @@ const warning = (text: string, node: string) => ({
   details: { object: "counter", node },
 });
 
-test("a host warns once about another store", async () => {
-  const store = memoryObjects();
-  const { nodes, shells } = await hostWith(store, store, memoryObjects());
+const KEYS = Array.from({ length: 20 }, (_, key) => `${key}`);
+const all = (value: unknown) => KEYS.map(() => value);
+const codeOf = (error: { code: string }) => error.code;
+const addAll = (shells: Shells, node: ClusterNode) =>
+  shells.until(Promise.all(KEYS.map((key) => node.object(Counter, key).add().catch(codeOf))));
+const isAble = (node: ClusterNode) =>
+  hostMetaOf(node.groups.localMembers(groupOf("counter"))[0] ?? { meta: 0 })?.isAble;
+
+/** Returns a cluster in which `b` has saved states, and `a` has then joined with another store. */
+async function withRefusedHost() {
+  const { nodes, shells } = await hostWith();
+  const [a, b, c] = nodes;
+  const [store, other] = [memoryObjects(), memoryObjects()];
+  b.host(Counter, { store });
+  await addAll(shells, c);
+  const refused = a.host(Counter, { store: other });
+  await shells.run(200);
+  return { a, b, c, shells, store, other, refused };
+}
+
+test("a host with another store takes no objects, and warns once", async () => {
+  const { a, b, c, other, shells } = await withRefusedHost();
   await shells.run(15_000);
-  expect(shells.problems).toMatchObject([warning("different stores", nodes[1].id)]);
-  expect(await store.list?.("counter", { prefix: "", limit: 9 })).toEqual({ keys: [] });
+  expect(await addAll(shells, c)).toEqual(all(2));
+  expect([isAble(a), shells.problems]).toMatchObject([false, [warning("different stores", b.id)]]);
+  expect(await other.list?.("counter", { prefix: "", limit: 9 })).toEqual({ keys: [] });
 });
 
-test("restarts with one store cause no warning and add no keys", async () => {
+test("an idle host goes on when one with another store joins", async () => {
+  const { nodes, shells } = await hostWith();
+  const [late] = nodes;
+  nodes[1].host(Counter, { store: memoryObjects() });
+  await shells.run(200);
+  late.host(Counter, { store: memoryObjects() });
+  await shells.run(200);
+  expect([late, nodes[1]].map(isAble)).toEqual([false, true]);
+});
+
+test("hosts that start together save in only one store", async () => {
+  const { nodes, shells } = await hostWith();
+  for (const node of nodes) node.host(Counter, { store: memoryObjects() });
+  expect(await addAll(shells, nodes[2])).toEqual(all(1));
+  await shells.run(15_000);
+  expect(await addAll(shells, nodes[2])).toEqual(all(2));
+  expect(nodes.filter(isAble)).toHaveLength(1);
+});
+
+test("a deploy with wrong stores serves no empty states after the old host has left", async () => {
+  const { b, c, other, shells } = await withRefusedHost();
+  await shells.until(b.drain());
+  c.host(Counter, { store: memoryObjects() });
+  (await shells.start("d")).host(Counter, { store: other });
+  expect(await addAll(shells, c)).toEqual(all("TIMEOUT"));
+  await expect(shells.until(c.states(Counter).get("1"), 120_000)).rejects.toThrow();
+});
+
+test("a host with the states serves again beside a refused one", async () => {
+  const { a, b, c, shells, store } = await withRefusedHost();
+  await shells.until(b.drain());
+  c.host(Counter, { store });
+  expect([await addAll(shells, c), isAble(a)]).toEqual([all(2), false]);
+});
+
+test("the store can change once all hosts have stopped", async () => {
+  const { a, b, c, other, refused, shells } = await withRefusedHost();
+  await shells.until(Promise.all([b.drain(), refused.close()]));
+  a.host(Counter, { store: other });
+  expect(await addAll(shells, c)).toEqual(all(1));
+});
+
+test("a host with the states replaces one that has lost its store", async () => {
+  const store = memoryObjects();
+  const { nodes, shells } = await hostWith(store);
+  await addAll(shells, nodes[0]);
+  onClaim((count) => (count % 2 === 0 ? Promise.reject(new Error("wrong password")) : undefined));
+  nodes[1].host(Counter, { store });
+  await shells.run(200);
+  expect(isAble(nodes[1])).toBe(true);
+});
+
+test("restarts with one store cause no warning, and comparisons end", async () => {
   const [store, keys] = [memoryObjects(), onClaim()];
   const { nodes, shells } = await hostWith(store, store, store);
   for (const [index, node] of nodes.entries()) {
@@ -51,7 +130,7 @@ test("restarts with one store cause no warning and add no keys", async () => {
   }
   const count = keys.length;
   await shells.run(15_000);
-  expect([shells.problems, new Set(keys).size, keys.length]).toEqual([[], 2, count]);
+  expect([shells.problems, keys.length]).toEqual([[], count]);
 });
 
 test("a failover that loses the neighbor's claim causes no warning", async () => {
@@ -59,7 +138,7 @@ test("a failover that loses the neighbor's claim causes no warning", async () =>
   const keys = onClaim((count) => (count === 2 ? Promise.resolve({ turn: 99n }) : undefined));
   const { shells } = await hostWith(store, store);
   await shells.run(5_000);
-  expect([shells.problems, keys.length]).toEqual([[], 6]);
+  expect([shells.problems, keys.length]).toEqual([[], 8]);
 });
 
 test("stores are compared only after an outage has ended", async () => {
@@ -92,12 +171,18 @@ test("the comparison skips a host with a user's wrapper", async () => {
 
 test("the comparison keeps a state that has its key", async () => {
   const { nodes, shells } = await hostWith();
-  const [store, key] = [memoryObjects(), "rollcall.store-probe.1"];
-  nodes[1].host(Counter, { store });
-  await shells.until(nodes[1].object(Counter, key).add());
+  const store = memoryObjects();
   nodes[0].host(Counter, { store: memoryObjects() });
-  await shells.run(2_000);
-  expect(await store.list?.("counter", { prefix: "", limit: 9 })).toEqual({ keys: [key] });
+  await shells.run(200);
+  const keys = onClaim();
+  nodes[1].host(Counter, { store });
+  await shells.run(200);
+  // Each further try uses the same keys, so give the first a state.
+  const id = { type: "counter", key: String(keys[0]), shard: 0 };
+  const { turn } = (await store.claim(id, undefined)) as Claimed;
+  await store.save(id, turn, 1, { version: 1, state: new Uint8Array([1]) });
+  await shells.run(15_000);
+  expect(await store.list?.("counter", { prefix: "", limit: 9 })).toEqual({ keys: [id.key] });
 });
 
 test("hosts that start together warn if only one has a store", async () => {

@@ -1,9 +1,10 @@
 import { Pool } from "pg";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { defineObject, memoryBus, type ObjectStore, startNode } from "../../../../src/index.ts";
+import { defineObject, embeddedBus, type ObjectStore, startNode } from "../../../../src/index.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
 import { redisObjects } from "../../../../src/redis.ts";
 import { s3Objects } from "../../../../src/s3.ts";
+import { freePort } from "../../../support/network/free-port.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
 import { S3Server } from "../../../support/servers/s3-server.ts";
@@ -36,7 +37,12 @@ const STORES: Record<string, () => Promise<(isNamed?: true) => ObjectStore>> = {
 async function hostIn(cluster: string, store: ObjectStore) {
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   const node = own(
-    await startNode({ cluster, bus: memoryBus(), logger, failureDetection: { discoveryMs: 20 } }),
+    await startNode({
+      cluster,
+      bus: embeddedBus({ port: await freePort() }),
+      logger,
+      failureDetection: { discoveryMs: 20 },
+    }),
   );
   return { node, host: () => node.host(Counter, { store }) };
 }

@@ -43,7 +43,8 @@ const Worker = defineObject("worker", {
 });
 
 async function openObject({ index, node, redisUrls: [url = ""] }: Place): Promise<Call> {
-  if (index === 1) node.host(Worker, { store: redisObjects(url, { mayLoseStates: true, namespace: "bench" }) });
+  if (index === 1)
+    node.host(Worker, { store: redisObjects(url, { mayLoseStates: true, namespace: "bench" }) });
   await until(() => node.groups.list().some((group) => group.startsWith("objects:")));
   // Benchmarks share the Redis server.
   return (timeoutMs) => node.object(Worker, node.cluster, { timeoutMs }).work();

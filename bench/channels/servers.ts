@@ -31,7 +31,9 @@ export async function openServer(kind: ServerKind, place: Place, row: string) {
 
 async function rollcall(http: Server, place: Place, row: string, kind: ServerKind): Promise<RoomServer> {
   const store =
-    kind === "history" ? redisObjects(place.redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" }) : undefined;
+    kind === "history"
+      ? redisObjects(place.redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" })
+      : undefined;
   const app = createRooms(place.node, row, store).attach(http);
   return {
     broadcast: (message) => app.to(ROOM).broadcast("message", message),

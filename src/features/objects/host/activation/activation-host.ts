@@ -35,6 +35,8 @@ export interface ActivationHost<Activation> {
   isClosing(shard: number): boolean;
   /** @throws ObjectMovedError if the callee cannot answer before the caller has stopped */
   checkReachable(caller: ObjectId, callee: Pick<ObjectId, "key" | "type">): void;
+  /** Called when another host has claimed the object. `lostMs` is how long the longest turn since its last save took. */
+  onTaken?(id: ObjectId, lostMs: number): void;
   /** Stops the activation. The host reroutes the calls that are still queued. */
   deactivate(activation: Activation, why: StopReason): void;
 }

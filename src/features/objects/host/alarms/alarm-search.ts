@@ -1,9 +1,8 @@
 import type { Pid } from "../../../../kernel/ids.ts";
 import { WarningFilter } from "../../../../kernel/logging/warning-filter.ts";
 import { backgroundOf, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
-import type { Key, StoreRequest } from "../../store.ts";
+import type { Key } from "../../store.ts";
 import { readDue, readDueShards } from "../../stores/client/replies.ts";
-import { readTimeoutMs, type StoreResult } from "../../stores/client/send-to-store.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { asRoutineSearch } from "../../stores/request.ts";
 import { NEAR_MS } from "../activation/alarm.ts";
@@ -121,9 +120,7 @@ export class AlarmSearch {
   async #list(shards: readonly number[], signal: AbortSignal): Promise<void> {
     this.#isListing = true;
     const isRoutine = shards.every((shard) => this.#lastSearches.get(shard)?.isRoutine);
-    const result = await this.#request(
-      signal,
-      0,
+    const result = await this.#client.search(
       (request) =>
         this.#client.store.dueShards?.(
           this.#type,
@@ -131,6 +128,7 @@ export class AlarmSearch {
           isRoutine ? asRoutineSearch(request) : request,
         ),
       readDueShards,
+      () => !signal.aborted,
     );
     this.#isListing = false;
     if (result === undefined || signal.aborted) return;
@@ -154,11 +152,11 @@ export class AlarmSearch {
   async #search(shard: number, signal: AbortSignal): Promise<void> {
     const timeouts = this.#failed.get(shard) ?? 0;
     this.#running.add(shard);
-    const result = await this.#request(
-      signal,
-      timeouts,
+    const result = await this.#client.search(
       (request) => this.#client.store.due(this.#type, shard, this.#beforeMs, ALARMS_PER_REQUEST, request),
       readDue,
+      () => !signal.aborted,
+      timeouts,
     );
     this.#running.delete(shard);
     this.#failed.delete(shard);
@@ -181,22 +179,6 @@ export class AlarmSearch {
       this.#report(failure);
     }
     this.#start(REQUESTS.perSuccess, signal);
-  }
-
-  #request<T>(
-    signal: AbortSignal,
-    timeouts: number,
-    send: (request: StoreRequest) => unknown,
-    read: (reply: unknown) => T,
-  ): Promise<StoreResult<T> | undefined> {
-    return this.#client.searches.submit({
-      isRetry: timeouts > 0,
-      isWanted: () => !signal.aborted,
-      bytes: () => 0,
-      timeoutMs: () => readTimeoutMs(timeouts),
-      send: (request) => this.#client.ifOwned(request, send),
-      read,
-    });
   }
 
   get #beforeMs(): number {

@@ -52,6 +52,11 @@ export class SplitDetector {
     return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
   }
 
+  /** True if a host was lost and has not returned. It may still be running. */
+  get missesHost(): boolean {
+    return this.#lost.size > 0;
+  }
+
   recordReload(): void {
     this.#lostAtMs = undefined;
   }

@@ -7,6 +7,7 @@ import { CachedCheck } from "../cached-check.ts";
 import { claimLocation, DEFAULT_LOCATION } from "../owner.ts";
 import { StoreProgress } from "./progress.ts";
 import { type StoreLimits, StoreQueue } from "./queue.ts";
+import { readTimeoutMs } from "./send-to-store.ts";
 
 /**
  * The share of a caller's spare time that the queues may take. A burst may use nearly all of it. Under sustained overload a longer
@@ -82,6 +83,18 @@ export class StoreClient {
   /** When the store last answered any request, on the monotonic clock. */
   get answeredAtMs(): number {
     return Math.max(this.loads.answeredAtMs, this.saves.answeredAtMs, this.searches.answeredAtMs);
+  }
+
+  /** Queues a read that claims nothing. It does not use the queue of loads, where it would make the host refuse calls. */
+  search<T>(
+    ask: (request: StoreRequest) => unknown,
+    read: (reply: unknown) => T,
+    isWanted: () => boolean,
+    timeouts = 0,
+  ) {
+    const timeoutMs = (): number => readTimeoutMs(timeouts);
+    const send = (request: StoreRequest): unknown => this.ifOwned(request, ask);
+    return this.searches.submit({ isRetry: timeouts > 0, isWanted, bytes: () => 0, timeoutMs, send, read });
   }
 
   /** Returns an exponential backoff with jitter (50% to 100%), so that requests that failed together do not retry together. */

@@ -80,7 +80,7 @@ export async function awaitCallback<R>(
 export async function abandonAfterFailure(
   { core, log, member, name, settings }: CallbackOwner,
   started: Promise<void>,
-  run: Pick<SingletonRun<unknown>, "failure" | "isAbandoned">,
+  run: Pick<SingletonRun<unknown>, "failure">,
   stopping: AbortSignal,
 ): Promise<void> {
   await untilAborted(stopping, started);
@@ -95,7 +95,6 @@ export async function abandonAfterFailure(
   // Otherwise each abandoned `start` would leave a listener on the member's signal.
   waitEnded.abort();
   log.warn({ singleton: name }, abandons ? ABANDONED_WARNING : BLOCKED_WARNING);
-  run.isAbandoned = abandons;
   if (abandons) throw run.failure.error;
   return started;
 }

@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
 import { BusClosedError, messageOf } from "../../kernel/errors/errors.ts";
-import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
+import { digestBytes, hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
@@ -30,7 +30,7 @@ import type { JobSettings } from "./job-settings.ts";
 import { type CandidateStatus, groupOf, isAvailable, joinOrExit, publishStatus } from "./singleton-group.ts";
 import { acquireName, type HeldName, strictHolderOf } from "./singleton-name.ts";
 import { SingletonRun } from "./singleton-run.ts";
-import type { Singleton, SingletonRole, Started } from "./types.ts";
+import type { Singleton, SingletonRole, SingletonStopReason, Started } from "./types.ts";
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
@@ -39,10 +39,9 @@ const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const RUN_FAILED_WARNING = "A singleton has called fail(), and will start again.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
-const SAME_STATE_WARNING =
-  "A singleton failed during start, so its next run gets the same handed state. If that state is the cause, discard it with: fail(error); return { stop() {} }";
-const OVERLAP_WARNING =
-  "The stop of an abandoned run of a singleton is called late, and may close what the next run uses. If runs share a client, set abandonStartMs: Infinity.";
+const STATE_DROPPED = "A singleton keeps failing to start, so its next run gets no handed state.";
+/** With the backoff, these take about a minute. The state may be the cause, and would then block the job for ever. */
+const MAX_STARTS_WITH_STATE = 7;
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const MAX_ERROR_CHARS = 500;
 
@@ -57,6 +56,8 @@ export interface CandidateContext {
   readonly receiver: RouteReceiver;
   /** By family, and under `""` for single singletons. */
   readonly restarts: Map<string, number>;
+  /** By name, from the call of `start` to the end of the run. */
+  readonly runs: Map<string, Pick<SingletonRun<unknown>, "restart">>;
   isNeededInDrain(): boolean;
   /** Resolves for a few callers at a time, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
   nextTurn(): Promise<void>;
@@ -85,6 +86,8 @@ export class Candidate<T> implements Singleton {
   /** Set from the end of `start` to the end of `stop`. */
   #running: HeldName | undefined;
   #failures: number;
+  /** The failed starts with one state. A family's job brings its count from other nodes, without a digest. */
+  #failedState: { readonly digest?: number; readonly starts: number };
   #leavesInTurn: Promise<void> | undefined;
   #messagesReturned: Promise<void> | undefined;
 
@@ -106,6 +109,7 @@ export class Candidate<T> implements Singleton {
     this.#context = context;
     this.#status = { strict, runs: false, hands: false, failed: undefined, ...ofFamily };
     this.#failures = ofFamily?.failures ?? 0;
+    this.#failedState = { starts: this.#failures };
     this.#handover = new JobHandover(node, core, name, {
       strict,
       // On a slow network, two candidates may each be released in favour of the other. The planner then adds a third.
@@ -305,6 +309,7 @@ export class Candidate<T> implements Singleton {
       if (role.failure !== undefined) throw role.failure.error;
       await this.#handover.awaitSuccessor(this.leaving.aborted);
     } finally {
+      if (this.#context.runs.get(this.#name) === role) this.#context.runs.delete(this.#name);
       this.#leaving.signal.removeEventListener("abort", leave);
       end();
       process.exit();
@@ -341,8 +346,15 @@ export class Candidate<T> implements Singleton {
     const started = await this.#startJob(hold, stopping, role);
     if (started === undefined) return;
     let state = started.unusedState;
+    const hasFailedInStart = role.failure !== undefined;
+    const why = (): SingletonStopReason => {
+      if (this.#member.signal.aborted) return "stopped";
+      if (hold.lost.aborted || hold.lease?.isHeld() === false) return "lost";
+      return role.failure === undefined ? "left" : "failed";
+    };
     // Do not hand over after losing the name: the next holder may have started already.
-    const canHandOver = (): boolean => !hold.lost.aborted && !this.#member.signal.aborted;
+    const canHandOver = (): boolean => why() === "left" || why() === "failed";
+    if (!hasFailedInStart) this.#failedState = { starts: 0 };
     this.#updateStatus({ failed: undefined, runs: !stopping.signal.aborted });
     this.#running = hold;
     counts.singletonsRunning += 1;
@@ -357,14 +369,14 @@ export class Candidate<T> implements Singleton {
       else if (role.failure === undefined)
         log.warn(details, "A singleton has lost its name, and stops on this node.");
       // Wait for the handler first. Otherwise a reply could reflect changes that are missing from the handover state.
-      await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, role.idle);
-      if (!canHandOver() && !role.hasCleanup) return;
-      // A job that has lost its lease must end now. Others wait for their turn, which does not count as the time of `stop`.
-      const { stopped } = await role.beginStop(hold.lease?.isHeld() === false ? undefined : this.#member);
+      const idle = untilAborted(this.#member.signal, role.idle);
+      await drainDeadline.wait("abortedCalls", HANDLER_GRACE_MS, idle);
+      // A job that has lost its name must end now. Others wait for their turn, which does not count as the time of `stop`.
+      const { stopped } = await role.beginStop(why() === "lost" ? undefined : this.#member, why);
       const result = await awaitCallback(this.#owner, "stop", stopped, hold, () => true);
       if (role.hasStop) state = result !== undefined && canHandOver() ? role.encodeResult(result) : undefined;
     } finally {
-      if (state !== undefined && canHandOver()) await this.#handover.offer(state);
+      if (canHandOver()) await this.#handover.offer(hasFailedInStart ? this.#afterFailedStart(state) : state);
       directory.stopping -= 1;
       this.#running = undefined;
       counts.singletonsRunning -= 1;
@@ -390,6 +402,7 @@ export class Candidate<T> implements Singleton {
       const turn = this.#core.runQueue.runOrWait(() => {
         if (!isHeld()) return;
         const handoverState = state?.mutableCopy() as T | undefined;
+        this.#context.runs.set(this.#name, role);
         started = role.start(this.#start, {
           handed: handoverState,
           token: lease?.token,
@@ -411,33 +424,33 @@ export class Candidate<T> implements Singleton {
       hasStarted = true;
       return { unusedState: signal.aborted ? state : undefined };
     } finally {
-      if (
-        state !== undefined &&
-        role.failure !== undefined &&
-        !role.hasStop &&
-        !role.isAbandoned &&
-        !lost.aborted
-      )
-        this.#context.log.warn({ singleton: this.#name }, SAME_STATE_WARNING);
       if (!hasStarted) {
         abortInEmptyContext(stopping);
-        // A `start` that was abandoned may still succeed, and must then be stopped.
+        // An abandoned `start` may still succeed, and must then be stopped. That may close a client which the next run shares.
+        const stopLate = () => role.stop("lost").finally(() => this.#context.runs.get(this.#name)?.restart());
         started
           ?.then(
-            () => {
-              if (role.isAbandoned && role.hasStop)
-                this.#context.log.warn({ singleton: this.#name }, OVERLAP_WARNING);
-              return role.stop();
-            },
+            () => role.hasStop && stopLate(),
             () => undefined,
           )
           .catch((error: unknown) =>
             this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP_WARNING),
           );
         // Pass the unused handover state on to the next holder.
-        if (!lost.aborted) await this.#handover.offer(state);
+        if (!lost.aborted) await this.#handover.offer(started ? this.#afterFailedStart(state) : state);
       }
     }
+  }
+
+  /** Returns the state for the next run. */
+  #afterFailedStart(state: Value | undefined): Value | undefined {
+    if (state === undefined) return undefined;
+    const digest = digestBytes(state.bytes, 0);
+    const { digest: former = digest, starts } = this.#failedState;
+    this.#failedState = { digest, starts: former === digest ? starts + 1 : 1 };
+    if (this.#failedState.starts < MAX_STARTS_WITH_STATE) return state;
+    this.#context.log.warn({ singleton: this.#name }, STATE_DROPPED);
+    return undefined;
   }
 
   #updateStatus(change: Partial<CandidateStatus>): void {

@@ -46,6 +46,7 @@ export class Singletons {
       random: core.random.fork("singletons"),
       receiver: messaging.receiver,
       restarts: new Map(),
+      runs: new Map(),
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
       nextTurn: () => {
         if (this.#turns++ % JOBS_PER_TURN === 0)

@@ -63,8 +63,7 @@ async function execute(world: FamilySimulation, injector: ClusterFaultInjector):
       await cluster.runFor(CHECK_EVERY_MS);
     }
     await expectRest(world, isGraceful ? REBALANCE_AFTER_MS : STABLE_RUN_MS);
-    // A job that loses its name in a split is not stopped, unless it has a cleanup function.
-    if (keepsStates) await expectStopped(world, [...firstRuns, ...world.runs.slice(firstId)]);
+    await expectStopped(world, [...firstRuns, ...world.runs.slice(firstId)]);
   }
 }
 

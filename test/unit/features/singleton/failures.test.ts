@@ -164,41 +164,93 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       expect(handed).toEqual([undefined, "first", "first"]);
     }));
 
-  test.each([
-    ["warns", undefined, false],
-    ["recovers if it returns a stop", { stop() {} }, true],
-  ])("a start that refuses its handed state %s", (_outcome, result, recovers) =>
-    run(async (sim, [node], warnings) => {
-      const handed: unknown[] = [];
-      const start: Start = (role) => {
-        if (handed.push(role.handed) > 1 && role.handed === undefined) return undefined;
-        role.fail("expired");
-        return handed.length === 1 ? () => "old" : (result as Started<string>);
-      };
-      open(node, start, {});
-      await sim.sleep(6_000);
-      expect(handed).toEqual([undefined, "old", recovers ? undefined : "old"]);
-      expect(warnings.some((text) => text.includes("fail(error); return { stop() {} }"))).toBe(!recovers);
-    }),
+  test.each<[string, Start]>([
+    ["throws", refuse],
+    ["calls fail()", ({ fail }) => fail("expired")],
+    [
+      "calls fail(), and returns it",
+      ({ fail }) => {
+        fail("expired");
+        return () => "old";
+      },
+    ],
+    ["hangs after fail()", ({ fail }) => new Promise(() => fail("expired"))],
+  ])("a handed state is dropped if start always %s", (_how, withState) =>
+    run(
+      async (sim, nodes, warnings) => {
+        const handed: unknown[] = [];
+        const start: Start = (role) => {
+          if (handed.push(role.handed) > 1) return role.handed === undefined ? undefined : withState(role);
+          role.fail("closed");
+          return () => "old";
+        };
+        for (const node of nodes) open(node, start, {});
+        await sim.sleep(300_000);
+        expect([[...new Set(handed.slice(1, -1))], handed.at(-1)]).toEqual([["old"], undefined]);
+        expect(handed.length).toBeGreaterThan(7);
+        expect(warnings.filter((text) => text.includes("gets no handed state"))).toHaveLength(1);
+      },
+      { nodes: 2 },
+    ),
   );
 
   test.each([
-    [100, "closes a shared client, and warns", false],
-    [Number.POSITIVE_INFINITY, "precedes the next run", true],
-  ])("with abandonStartMs: %d, a late stop %s", (abandonStartMs, _outcome, staysOpen) =>
-    run(async (sim, [node], warnings) => {
-      const events: string[] = [];
-      const start: Start = async ({ fail }) => {
-        if (events.push("open") === 1) {
-          fail("closed");
-          await sleep(3_000);
-        }
-        return () => String(events.push("close"));
+    [100, 0, "open open close close open"],
+    [100, 3_000, "open close open close open"],
+    [Number.POSITIVE_INFINITY, 0, "open close open"],
+  ])(
+    "a late stop leaves a shared client open (abandonStartMs: %d, start: %i ms)",
+    (abandonStartMs, startMs, expected) =>
+      run(async (sim, [node]) => {
+        const events: string[] = [];
+        let starts = 0;
+        const start: Start = async ({ fail }) => {
+          const isFirst = ++starts === 1;
+          if (isFirst) fail("closed");
+          if (isFirst && startMs === 0) events.push("open");
+          await sleep(isFirst ? 3_000 : startMs);
+          if (!isFirst || startMs > 0) events.push("open");
+          return () => String(events.push("close"));
+        };
+        open(node, start, { abandonStartMs });
+        await sim.sleep(30_000);
+        expect(events.join(" ")).toBe(expected);
+      }),
+  );
+
+  test.each([
+    ["drain", false, "left"],
+    ["fail", false, "failed"],
+    ["unregister", false, "lost"],
+    ["pause", true, "lost"],
+    ["stop", false, "stopped"],
+    ["stop", true, "stopped"],
+  ] as const)("after %s with strict: %s, stop runs once with %s", (how, strict, expected) =>
+    run(async (sim, [node]) => {
+      const roles: SingletonRole<string>[] = [];
+      const reasons: string[] = [];
+      const start: Start = (role) => {
+        roles.push(role);
+        return { handle: () => new Promise(() => {}), stop: (why) => String(reasons.push(why)) };
       };
-      open(node, start, { abandonStartMs });
-      await sim.sleep(6_000);
-      expect(events).toEqual(staysOpen ? ["open", "close", "open"] : ["open", "open", "close"]);
-      expect(warnings.some((text) => text.includes("abandonStartMs: Infinity"))).toBe(!staysOpen);
+      open(node, start, { strict });
+      await sim.eventually(() => roles.length === 1);
+      const name = method === "singleton" ? "job" : "job:a";
+      if (how === "stop") node.send(strict ? { strictName: name } : { name }, "hang");
+      await sim.sleep(100);
+      if (how === "fail") roles[0]?.fail();
+      else if (how === "unregister") await node.names.unregister(name);
+      else if (how === "pause") {
+        sim.pause(node);
+        await sim.sleep(20_000);
+        sim.resume(node);
+      } else {
+        await node[how]();
+        expect(reasons).toEqual([expected]);
+      }
+      await sim.sleep(20_000);
+      expect(reasons).toEqual([expected]);
+      if (expected === "lost") expect(roles.map(({ handed }) => handed)).toEqual([undefined, undefined]);
     }),
   );
 

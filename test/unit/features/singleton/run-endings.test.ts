@@ -57,7 +57,7 @@ test.each([
   }),
 );
 
-test("node.stop() awaits no cleanup function, and runs only a stop that start returns late", () =>
+test("node.stop() runs every stop, and awaits none", () =>
   onThreeNodes(async ([a], sim) => {
     const ran: string[] = [];
     let finishStart = () => {};
@@ -74,10 +74,10 @@ test("node.stop() awaits no cleanup function, and runs only a stop that start re
     expect(await Promise.race([a.stop().then(() => "stopped"), sim.sleep(500)])).toBe("stopped");
     finishStart();
     await sim.sleep(10);
-    expect(ran).toEqual(["cleanup", "late stop"]);
+    expect(ran).toEqual(["cleanup", "stop", "late stop"]);
   }));
 
-test("a lost name aborts the job's signal, but does not run stop", () =>
+test("a lost name aborts the job's signal, and then runs stop", () =>
   onThreeNodes(async ([a, b], sim) => {
     const ran: string[] = [];
     const job = a.singleton("job", ({ signal }) => {
@@ -87,7 +87,7 @@ test("a lost name aborts the job's signal, but does not run stop", () =>
     await job.ready();
     await b.names.reregister("job", b.spawn());
     await sim.sleep(100);
-    expect(ran).toEqual(["abort"]);
+    expect(ran).toEqual(["abort", "stop"]);
   }));
 
 test.each([

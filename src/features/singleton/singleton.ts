@@ -430,7 +430,7 @@ export class Candidate<T> implements Singleton {
         const stopLate = () => role.stop("lost").finally(() => this.#context.runs.get(this.#name)?.restart());
         started
           ?.then(
-            () => role.hasStop && stopLate(),
+            () => (role.hasStop ? stopLate() : undefined),
             () => undefined,
           )
           .catch((error: unknown) =>

@@ -140,8 +140,8 @@ export const CALLBACKS: readonly Mutant[] = [
     [INVARIANT_SINGLETON_HANDS_OVER_STATE],
     480,
     SINGLETON,
-    "HANDLER_GRACE_MS, role.idle)",
-    "0, role.idle)",
+    "HANDLER_GRACE_MS, idle)",
+    "0, idle)",
   ),
   defineMutant(
     "singletons: the handed-over state is frozen",

@@ -86,8 +86,6 @@ export class Candidate<T> implements Singleton {
   /** Set from the end of `start` to the end of `stop`. */
   #running: HeldName | undefined;
   #failures: number;
-  /** The failed starts with one state. A family's job brings its count from other nodes, without a digest. */
-  #failedState: { readonly digest?: number; readonly starts: number };
   #leavesInTurn: Promise<void> | undefined;
   #messagesReturned: Promise<void> | undefined;
 
@@ -109,7 +107,6 @@ export class Candidate<T> implements Singleton {
     this.#context = context;
     this.#status = { strict, runs: false, hands: false, failed: undefined, ...ofFamily };
     this.#failures = ofFamily?.failures ?? 0;
-    this.#failedState = { starts: this.#failures };
     this.#handover = new JobHandover(node, core, name, {
       strict,
       // On a slow network, two candidates may each be released in favour of the other. The planner then adds a third.
@@ -354,7 +351,7 @@ export class Candidate<T> implements Singleton {
     };
     // Do not hand over after losing the name: the next holder may have started already.
     const canHandOver = (): boolean => why() === "left" || why() === "failed";
-    if (!hasFailedInStart) this.#failedState = { starts: 0 };
+    if (!hasFailedInStart && this.#status.failedState) this.#updateStatus({ failedState: undefined });
     this.#updateStatus({ failed: undefined, runs: !stopping.signal.aborted });
     this.#running = hold;
     counts.singletonsRunning += 1;
@@ -394,6 +391,10 @@ export class Candidate<T> implements Singleton {
   ): Promise<{ readonly unusedState: Value | undefined } | undefined> {
     const { signal } = stopping;
     const { lease, lost } = hold;
+    // A family's job takes its backoff from node to node, and so its count.
+    const failedState =
+      this.#status.family && this.#others().find(({ meta }) => meta.hands)?.meta.failedState;
+    if (failedState) this.#updateStatus({ failedState });
     const state = await this.#handover.fetch(lease?.token);
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let started = undefined as Promise<void> | undefined;
@@ -446,9 +447,10 @@ export class Candidate<T> implements Singleton {
   #afterFailedStart(state: Value | undefined): Value | undefined {
     if (state === undefined) return undefined;
     const digest = digestBytes(state.bytes, 0);
-    const { digest: former = digest, starts } = this.#failedState;
-    this.#failedState = { digest, starts: former === digest ? starts + 1 : 1 };
-    if (this.#failedState.starts < MAX_STARTS_WITH_STATE) return state;
+    const former = this.#status.failedState;
+    const starts = former?.digest === digest ? former.starts + 1 : 1;
+    this.#updateStatus({ failedState: { digest, starts } });
+    if (starts < MAX_STARTS_WITH_STATE) return state;
     this.#context.log.warn({ singleton: this.#name }, STATE_DROPPED);
     return undefined;
   }

@@ -22,6 +22,8 @@ export const NODE_COUNT = 3;
 export const REBALANCE_AFTER_MS = 4_000;
 /** The default deadline of `drain()` and `leave()`, less the part that a node keeps for its own end. */
 const HANDOVER_DEADLINE_MS = 29_000;
+/** A state that has failed this many starts is dropped. */
+const MAX_STARTS_WITH_STATE = 7;
 export const ALL_KEYS = Array.from({ length: MAX_KEYS }, (_, index) => `k${index}`);
 
 /** What the user's `keys` function does. Each change makes a new object. */
@@ -49,6 +51,8 @@ export class FamilySimulation extends DurableObjectSimulation {
   readonly #lastNodes = new Map<string, NodeInstance>();
   /** Runs whose node had to leave before it could pass their state on. */
   readonly #overdue = new Set<JobRun>();
+  /** The state of each key's latest starts, and how many in a row got it. */
+  readonly #startsWithState = new Map<string, { readonly handed: number; readonly starts: number }>();
   #nextNodeIndex = 0;
 
   constructor(plan: FamilyTestPlan, tracer: TraceLineListener | undefined) {
@@ -164,6 +168,13 @@ export class FamilySimulation extends DurableObjectSimulation {
 
   async #startJob(member: NodeInstance, role: KeyedRole<number>) {
     this.#lastNodes.set(role.key, member);
+    const { handed } = role;
+    const former = this.#startsWithState.get(role.key);
+    if (handed !== undefined)
+      this.#startsWithState.set(role.key, {
+        handed,
+        starts: former?.handed === handed ? former.starts + 1 : 1,
+      });
     if (this.broken.has(member.name) || this.broken.has(role.key)) {
       this.coveragePoints.add("a start fails");
       this.recordEvent(member.name, `cannot start ${role.key}`);
@@ -214,10 +225,11 @@ export class FamilySimulation extends DurableObjectSimulation {
       singletonMs > 0 && Math.round((predecessor.startedAtMs ?? run.beganAtMs) - beganAtMs) >= singletonMs;
     // A run whose `start` has failed passes on the state that it got. A `stop` that throws gives no state.
     const hasNotRun = hasFailedInStart || hasTimedOut || phase === "startThrew";
+    const isDropped = (this.#startsWithState.get(key)?.starts ?? 0) >= MAX_STARTS_WITH_STATE;
     const states = [
       ...(phase === "stopped" ? [id] : []),
       ...(hasNotRun || phase === "stopThrew" ? [predecessor.handed] : []),
-      ...(isOverdue || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
+      ...(isOverdue || isDropped || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
     ];
     if (states.length === 0) report(INVARIANT_ONE_HOLDER, predecessor);
     if (!states.includes(handed)) report(INVARIANT_JOBS_ARE_HANDED_OVER, predecessor);

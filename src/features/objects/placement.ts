@@ -41,6 +41,10 @@ export class Placement {
     return true;
   }
 
+  isHost(pid: Pid): boolean {
+    return this.#hosts.some(({ host }) => host.pid === pid);
+  }
+
   /** Returns the host that should own the shard. */
   assignedTo(shard: number): HostView | undefined {
     return this.#assigned[shard];

@@ -5,9 +5,18 @@ import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
 import { MAX_TIMER_MS, monotonicNow, nextMicrotask, pause, waitAtMost } from "../../kernel/time/clock.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
+import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import type { NodeCore } from "../../node/core.ts";
+import {
+  fetchLargeState,
+  type LargeState,
+  pieceBytesOf,
+  serveLargeState,
+} from "../../node/messaging/large-state.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { isLostCall } from "../../runtime/calls/lost-calls.ts";
+import { callerOf } from "../../runtime/processes/handler-context.ts";
+import type { ProcessContext } from "../../runtime/types.ts";
 import { AWAIT_SUCCESSOR } from "../../runtime/waiting/stop-times.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import { type CandidateStatus, isAvailable } from "./singleton-group.ts";
@@ -28,7 +37,14 @@ const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
 /** States may take this share of `limits.outboundBytes`. Further ones wait, because a reply that does not fit is lost. */
 const SENDING = { shareOfOutbox: 1 / 2, pollMs: 50 } as const;
 
-type StateReply = { readonly state: unknown } | undefined;
+/** The request for a state. Nodes up to 0.9.0 send another, and cannot fetch pieces. */
+const TAKE = "take in pieces";
+
+type StateReply = { readonly state?: unknown; readonly large?: LargeState } | undefined;
+
+export function handedLimitOf({ limits }: NodeCore): ByteLimit {
+  return { name: "outboundBytes", bytes: limits.outboundBytes };
+}
 
 /** A candidate's access to the singleton's group. */
 interface CandidateGroup {
@@ -50,7 +66,7 @@ export class JobHandover {
   /** The fencing token of this candidate's last run, and the earlier runs that its node still listed when it began. */
   #lastRun: { readonly token: number; readonly earlier: readonly Pid[] } = { token: 0, earlier: [] };
   /** A state that is still on its way to the bus would be lost if this node stopped. */
-  #stateSent: Promise<void> | undefined;
+  #stateSent: Promise<unknown> | undefined;
 
   constructor(node: ClusterNode, core: NodeCore, name: string, group: CandidateGroup) {
     this.#node = node;
@@ -73,15 +89,22 @@ export class JobHandover {
   }
 
   /** Answers the next holder's request for the state. */
-  give(): unknown {
-    const { clock, counts, limits } = this.#core;
+  readonly give = (request: unknown, context: ProcessContext): unknown => {
+    const { clock, counts, limits, self } = this.#core;
+    const bytes = this.#offer?.state.bytes;
+    if (request === TAKE && bytes !== undefined && bytes.length > pieceBytesOf(this.#core)) {
+      const { large, process } = serveLargeState(this.#core, bytes, callerOf(context)?.node ?? self);
+      this.#stateSent = process.exited;
+      this.pop();
+      return { large };
+    }
     const roomBytes = limits.outboundBytes * SENDING.shareOfOutbox - counts.handoverBytes;
-    if (this.#offer !== undefined && counts.handoverBytes > 0 && this.#offer.state.bytes.length > roomBytes)
-      return pause(clock, SENDING.pollMs).then(() => this.give());
+    if (bytes !== undefined && counts.handoverBytes > 0 && bytes.length > roomBytes)
+      return pause(clock, SENDING.pollMs).then(() => this.give(request, context));
     const state = this.pop();
     if (state !== undefined) this.#stateSent = this.#untilSent(state.bytes.length);
     return state && new Envelope({ state: state.get() });
-  }
+  };
 
   /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
   async offer(state: Value | undefined): Promise<void> {
@@ -178,7 +201,8 @@ export class JobHandover {
       if (!meta.hands && !mayOffer) continue;
       try {
         const given = await this.#take(pid, meta);
-        if (given !== undefined) return Value.encode(given.state, this.#core.message, "handed");
+        if (given?.large !== undefined) return await this.#fetchPieces(given.large);
+        if (given !== undefined) return Value.encode(given.state, handedLimitOf(this.#core), "handed");
       } catch (error) {
         if (!meta.hands) continue;
         this.#core.logger.warn(
@@ -190,10 +214,16 @@ export class JobHandover {
     return undefined;
   }
 
+  async #fetchPieces(large: LargeState): Promise<Value> {
+    const options = { timeoutMs: MAX_TIMER_MS };
+    const release = () => void this.#node.call(large.source, "done", options).catch(() => undefined);
+    return Value.fromBytes(await fetchLargeState(this.#core, large, this.#node).finally(release));
+  }
+
   async #take(giver: Pid, { hands, stateBytes }: CandidateStatus): Promise<StateReply> {
     const { clock, machine, message } = this.#core;
     const expectedMs = fetchTimeoutMs(Math.min(Math.max(0, Number(stateBytes) || 0), message.bytes));
-    if (!hands) return this.#node.call<StateReply>(giver, "take", { timeoutMs: expectedMs });
+    if (!hands) return this.#node.call<StateReply>(giver, TAKE, { timeoutMs: expectedMs });
     const ended = new AbortController();
     const options = { timeoutMs: Number.POSITIVE_INFINITY, signal: ended.signal };
     // The reply may queue behind the states of any number of other jobs, which can also make their node suspect for a moment.
@@ -204,10 +234,10 @@ export class JobHandover {
     };
     let cancel = clock.after(expectedMs, () => check(false));
     try {
-      return await this.#node.call<StateReply>(giver, "take", options);
+      return await this.#node.call<StateReply>(giver, TAKE, options);
     } catch (error) {
       // If only the request was lost, the next one still gets the state.
-      const given = isLostCall(error) ? await this.#node.call<StateReply>(giver, "take", options) : undefined;
+      const given = isLostCall(error) ? await this.#node.call<StateReply>(giver, TAKE, options) : undefined;
       if (given === undefined) throw error;
       return given;
     } finally {

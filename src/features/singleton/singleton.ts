@@ -115,12 +115,11 @@ export class Candidate<T> implements Singleton {
       others: () => this.#others(),
       updateStatus: (change) => this.#updateStatus(change),
     });
-    const give = (): unknown => this.#handover.give();
     // A family finds a successor first, and then has the candidate leave.
     const onNotice = ({ kind }: Notice): unknown =>
       kind === "draining" && ofFamily === undefined && this.leaveInTurn();
     this.#member = spawnProcess(core, {
-      ...checkSpawnOptions(give, asInternal({ onNotice }), core.limits.mailbox),
+      ...checkSpawnOptions(this.#handover.give, asInternal({ onNotice }), core.limits.mailbox),
       describe: "internal",
     });
     joinOrExit(node, groupOf(name), this.#member, this.#status);

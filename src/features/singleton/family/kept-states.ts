@@ -64,9 +64,8 @@ export class KeptStates {
         if (!status.hands) nextMicrotask(() => void handover.awaitSuccessor(true).then(() => member.exit()));
       },
     });
-    const give = (): unknown => handover.give();
     const member = spawnProcess(core, {
-      ...checkSpawnOptions(give, asInternal({ onNotice() {} }), core.limits.mailbox),
+      ...checkSpawnOptions(handover.give, asInternal({ onNotice() {} }), core.limits.mailbox),
       describe: "internal",
     });
     joinOrExit(node, groupOf(name), member, status);

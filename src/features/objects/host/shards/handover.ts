@@ -1,14 +1,10 @@
-import {
-  BusClosedError,
-  LimitExceededError,
-  messageOf,
-  TimeoutError,
-} from "../../../../kernel/errors/errors.ts";
+import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../../../kernel/ids.ts";
 import { MAX_TIMER_MS, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import { fetchLargeState, serveLargeState } from "../../../../node/messaging/large-state.ts";
 import { isLostCall } from "../../../../runtime/calls/lost-calls.ts";
 import type { Cluster } from "../../cluster.ts";
-import { HANDOVER, type HostRequest } from "../../messages.ts";
+import { HANDOVER, type HandoverFields, type HostRequest, LARGE_HANDOVER } from "../../messages.ts";
 import type { Placement } from "../../placement.ts";
 import { keyOfText } from "../../shards.ts";
 import type { ObjectRecord } from "../../store.ts";
@@ -17,6 +13,7 @@ import type { AnyDefinition } from "../../types.ts";
 import { asViewed, isViewed, ownCopy } from "../activation/record.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
+import type { HostMembership } from "./membership.ts";
 import type { Ownership } from "./ownership.ts";
 
 const RETRY_MS = 100;
@@ -50,10 +47,9 @@ interface HandoverOptions {
   readonly table: ObjectTable;
   readonly ownership: Ownership;
   readonly placement: Placement;
+  readonly membership: Pick<HostMembership, "announceTransit" | "joining">;
   /** Called when this node has taken over a shard from another node. */
   onTaken(shard: number): void;
-  /** Keeps other hosts from taking the shard, until the returned function is called. */
-  announceTransit(shard: number): () => void;
 }
 
 /**
@@ -62,13 +58,18 @@ interface HandoverOptions {
  *
  * 1. It confirms the states, and the previous owner releases the name.
  * 2. A host that has just joined gets the name, and starts the objects from their initial state.
+ *
+ * The announcement may be slower than the release. So of two hosts that do not know each other yet, the new one waits for `joining`
+ * before it takes a shard or confirms states. A host that knows the shard to be another's confirms them only after passing them on.
  */
 export class Handover {
   readonly #options: HandoverOptions;
   /** States of shards that this node is releasing but that are already assigned to it again. */
-  readonly #retained = new Map<number, { records: HandoverRecords; endTransit(): void }>();
+  readonly #retained = new Map<number, { records: HandoverRecords; endTransit(): void }[]>();
   /** Number of states that are on their way to another host. */
   #unconfirmed = 0;
+  /** The size of the large states that this host is fetching. */
+  #fetchingBytes = 0;
 
   constructor(options: HandoverOptions) {
     this.#options = options;
@@ -93,23 +94,41 @@ export class Handover {
 
   /** Called when this node has released the shard's name, and may register it again. */
   released(shard: number): void {
-    const retained = this.#retained.get(shard);
+    const retained = this.#retained.get(shard) ?? [];
     this.#retained.delete(shard);
-    if (retained === undefined) return;
-    this.receive(shard, retained.records);
-    retained.endTransit();
+    for (const { endTransit, records } of retained) {
+      void this.#receive(shard, records);
+      endTransit();
+    }
   }
 
-  /** Receives handed-over states, and acquires their shard. Otherwise the shard's next owner would start without them. */
-  receive(shard: number, records: HandoverRecords): void {
-    const { cluster, onTaken, ownership, settings, table } = this.#options;
-    const endTransit = records.length > 0 ? this.#options.announceTransit(shard) : undefined;
+  /** Resolves when the sender may release the shard. */
+  async accept({ large, records, shard }: HandoverFields): Promise<void> {
+    const { cluster, membership, settings } = this.#options;
+    if (large === undefined) await this.#receive(shard, records);
+    else if (cluster.memory.fitsStoreless("handover", this.#fetchingBytes + large.bytes)) {
+      this.#fetchingBytes += large.bytes;
+      await fetchLargeState(cluster.core, large, cluster)
+        .finally(() => (this.#fetchingBytes -= large.bytes))
+        .then((state) => this.#receive(shard, withState(records, state)))
+        .finally(membership.announceTransit(shard));
+    } else cluster.log.warn({ object: settings.type, objects: 1 }, NO_ROOM);
+    await membership.joining;
+  }
+
+  /** Acquires the shard of handed-over states, or else passes them on. @returns a promise if it passes them on at once */
+  #receive(shard: number, records: HandoverRecords): Promise<unknown> | undefined {
+    const { cluster, membership, onTaken, ownership, settings, table } = this.#options;
+    const endTransit = records.length > 0 ? membership.announceTransit(shard) : undefined;
+    let forwarded: Promise<unknown> | undefined;
     const notify = (isOwned: boolean): void => {
-      if (!isOwned) {
-        void this.#forward(shard, records).then(endTransit);
+      // If this host cannot get a shard that is assigned to it, no other host would take the states.
+      if (!isOwned && (ownership.isClosing(shard) || !ownership.assigned.has(shard))) {
+        forwarded = this.#forward(shard, records).then(endTransit);
         return;
       }
       endTransit?.();
+      if (!isOwned) return;
       // Another node may have changed the objects in the store, so the next call must reload them.
       if (settings.store !== undefined) table.reload(shard);
       onTaken(shard);
@@ -126,27 +145,17 @@ export class Handover {
       if (dropped > 0) cluster.log.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
     if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
+    return forwarded;
   }
 
-  /** Sends states to the next owner. If the shard is assigned to this node again, keeps them until it has been released. */
-  async #forward(
-    shard: number,
-    records: HandoverRecords,
-    to = this.#options.placement.assignedTo(shard)?.pid,
-  ): Promise<void> {
-    const { cluster, ownership, pid, settings } = this.#options;
-    if (to === pid && ownership.isClosing(shard)) {
-      const retained = this.#retained.get(shard) ?? {
-        records: [],
-        endTransit: this.#options.announceTransit(shard),
-      };
-      this.#retained.set(shard, { ...retained, records: [...retained.records, ...records] });
-    }
-    if (to === undefined || to === pid) return;
+  /** Sends states to the next owner, which may change meanwhile. Never rejects. */
+  async #forward(shard: number, records: HandoverRecords, winner?: Pid): Promise<void> {
+    const { cluster, settings } = this.#options;
+    const { message, outbox } = cluster.core;
     this.#unconfirmed += records.length;
-    for (const part of batchesOf(records, cluster.core.message.bytes / 2)) {
+    for (const part of batchesOf(records, Math.min(message.bytes, outbox.maxBodyBytes) / 2)) {
       try {
-        await this.#send(to, shard, part);
+        await this.#send(shard, part, winner);
       } catch (error) {
         // `reportUnsent` counts these states in one warning.
         if (error instanceof BusClosedError && cluster.core.drainDeadline.isSet) return;
@@ -156,39 +165,47 @@ export class Handover {
     }
   }
 
-  /** States queue behind each other, so `callMs` counts from when the receiver last read from that queue. */
-  async #send(to: Pid, shard: number, records: HandoverRecords): Promise<void> {
-    const { cluster, ownership } = this.#options;
+  /** Each attempt goes to the host that the shard is assigned to by then. This host keeps the states until it has released the shard. */
+  async #send(shard: number, records: HandoverRecords, winner?: Pid): Promise<void> {
+    const { cluster, membership, ownership, pid, placement } = this.#options;
     const { clock, drainDeadline, limits, outbox } = cluster.core;
-    const question: HostRequest = [HANDOVER, shard, records];
-    const beganAtMs = monotonicNow(clock);
-    const callMs = limits.callMs * ownership.moveScale;
-    // Other traffic can keep the queue busy for ever. A drain has its own deadline.
-    const timeoutMs = Math.min(callMs + (drainDeadline.isSet ? MAX_TIMER_MS : limits.drainMs), MAX_TIMER_MS);
-    const leftMs = (): number => {
-      const queuedMs = Math.max(0, outbox.flow.advancedAtMs(nodeOfPid(to)) - beganAtMs);
-      return Math.floor(beganAtMs - monotonicNow(clock) + Math.min(queuedMs + callMs, timeoutMs));
-    };
-    const timeout = new AbortController();
-    const check = (): void => {
-      if (leftMs() > 0) cancel = clock.after(leftMs(), check);
-      else timeout.abort(new TimeoutError(`The handover to ${to}`, callMs));
-    };
-    let cancel = clock.after(leftMs(), check);
-    try {
-      for (;;) {
-        try {
-          await cluster.call(to, question, { timeoutMs, signal: timeout.signal });
-          return;
-        } catch (error) {
-          if (!this.#mayResend(shard, error) || leftMs() <= RETRY_MS) throw error;
-          // Each attempt encodes the states, so let a full queue shrink first, as long as the receiver reads from it.
-          do await pause(clock, RETRY_MS);
-          while (outbox.flow.bytes > limits.outboundBytes / 2 && leftMs() > callMs / 2);
-        }
+    // States queue behind each other, so only a receiver that is down ends the wait early. A drain has its own deadline.
+    const moveMs = limits.callMs * ownership.moveScale + limits.drainMs;
+    const timeoutMs = drainDeadline.isSet ? MAX_TIMER_MS : Math.min(moveMs, MAX_TIMER_MS);
+    const endsAtMs = monotonicNow(clock) + timeoutMs;
+    const nextOwner = (): Pid | undefined => winner ?? placement.assignedTo(shard)?.pid;
+    for (let to = nextOwner(); to !== pid; to = nextOwner()) {
+      if (to === undefined) return;
+      try {
+        return await this.#call(to, shard, records, timeoutMs);
+      } catch (error) {
+        if (error instanceof BusClosedError) throw error;
+        // Each attempt encodes the states, so let a full queue shrink first.
+        do await pause(clock, RETRY_MS);
+        while (outbox.flow.bytes > limits.outboundBytes / 2 && monotonicNow(clock) < endsAtMs);
+        // A host that has left without confirming the states has not passed them on.
+        const isReplaced = !placement.isHost(to) && (nextOwner() ?? to) !== to;
+        if (!isReplaced && (!this.#mayResend(shard, error) || monotonicNow(clock) >= endsAtMs)) throw error;
       }
-    } finally {
-      cancel();
+    }
+    if (!ownership.isClosing(shard)) return void this.#receive(shard, records);
+    const retained = this.#retained.get(shard) ?? [];
+    this.#retained.set(shard, [...retained, { records, endTransit: membership.announceTransit(shard) }]);
+  }
+
+  /** Only a state that does not fit in a message travels in pieces, because a host of 0.9.0 cannot fetch them. */
+  async #call(to: Pid, shard: number, records: HandoverRecords, timeoutMs: number): Promise<void> {
+    const { cluster } = this.#options;
+    try {
+      await cluster.call(to, [HANDOVER, shard, records] satisfies HostRequest, { timeoutMs });
+    } catch (error) {
+      const [[, record] = [], second] = records;
+      if (!(error instanceof LimitExceededError && error.limit === "messageBytes") || !record || second)
+        throw error;
+      const { large, process } = serveLargeState(cluster.core, record.state, nodeOfPid(to));
+      const request: HostRequest = [LARGE_HANDOVER, shard, withState(records, new Uint8Array()), large];
+      const options = { timeoutMs: MAX_TIMER_MS, signal: process.signal };
+      await cluster.call(to, request, options).finally(() => process.exit());
     }
   }
 
@@ -204,7 +221,11 @@ export class Handover {
   }
 }
 
-/** Splits records into batches of at most `bytes`, so that each fits in a message. */
+function withState(records: HandoverRecords, state: Uint8Array): HandoverRecords {
+  return records.map(([text, record]) => [text, { ...record, state }]);
+}
+
+/** Splits records into batches of at most `bytes`, so that each fits in a message. A larger record is alone in its batch. */
 function* batchesOf(records: HandoverRecords, bytes: number): Iterable<HandoverRecords> {
   let part: (readonly [string, ObjectRecord])[] = [];
   let size = 0;

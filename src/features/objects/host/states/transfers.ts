@@ -3,8 +3,9 @@ import type { Cancel } from "../../../../kernel/time/clock.ts";
 import { pack, unpack } from "../../../../kernel/values/msgpack.ts";
 import { Envelope } from "../../../../kernel/values/value.ts";
 import type { NodeCore } from "../../../../node/core.ts";
+import { pieceBytesOf } from "../../../../node/messaging/large-state.ts";
 import { type ChunkFields, FULL, type HostReply, VALUE } from "../../messages.ts";
-import { chunkBytesOf, type StateReply, type StateRequest } from "../../states/protocol.ts";
+import type { StateReply, StateRequest } from "../../states/protocol.ts";
 
 /** The memory of all unfinished transfers of one host: a few of the largest states. */
 const MAX_BYTES = 80 * 1_048_576;
@@ -51,7 +52,7 @@ export class Transfers {
   }
 
   #send(id: string, bytes: Uint8Array, offset: number): ChunkReply {
-    const end = offset + chunkBytesOf(this.#core);
+    const end = offset + pieceBytesOf(this.#core);
     if (end < bytes.length) {
       if (!this.#hasRoomFor(bytes.length)) return NO_ROOM;
       this.#hold(id, bytes);

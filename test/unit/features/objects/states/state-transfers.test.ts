@@ -11,7 +11,7 @@ const NO_ROOM = [FULL, "transferBytes", 80 * MIB];
 
 function setUp() {
   const clock = new VirtualClock();
-  const cluster = { core: { clock, message: { bytes: 64 } } };
+  const cluster = { core: { clock, message: { bytes: 64 }, outbox: { maxBodyBytes: MIB } } };
   const transfers = new Transfers(cluster.core as unknown as NodeCore);
   const send = (id: string, offset: number, total?: number, chunk?: Uint8Array) =>
     transfers.receive({ id, offset, total, chunk } as never, async () => ({

@@ -67,6 +67,7 @@ export function scriptStates(
       random: new SeededRandom("1"),
       failures: new Failures(clock, logger as never),
       message: { bytes: MIB },
+      outbox: { maxBodyBytes: MIB },
       machine: { isUp: (node: NodeId) => node !== nodeOf("down") },
     },
     log: logger,

@@ -5,6 +5,7 @@ import { simulate } from "../../../../../src/testing.ts";
 interface Deploy {
   readonly jobs: number;
   readonly bytesPerSecond: number;
+  readonly bytes?: number;
   readonly stopMs?: number;
   readonly deadlineMs?: number;
   readonly limits?: { readonly outboundBytes: number };
@@ -12,11 +13,10 @@ interface Deploy {
   readonly isFull?: boolean;
 }
 
-const STATE = "x".repeat(100_000);
-
 /** Replaces one node. Returns, for each job that has moved, whether it got its state. */
 async function replaceNode(strict: boolean, deploy: Deploy): Promise<boolean[]> {
   const { bytesPerSecond, deadlineMs = 600_000, isFull = false, jobs, limits = {}, stopMs = 0 } = deploy;
+  const state = "x".repeat(deploy.bytes ?? 100_000);
   const nodes = isFull ? 2 : 1;
   const keys = Array.from({ length: nodes * jobs }, (_, index) => `${index}`);
   const starts: boolean[] = [];
@@ -24,8 +24,8 @@ async function replaceNode(strict: boolean, deploy: Deploy): Promise<boolean[]> 
     ...{ seed: "1", nodes, bytesPerSecond, options: { limits } },
     setup(node, sim) {
       const start = ({ handed }: { handed: string | undefined }) => {
-        starts.push(handed === STATE);
-        return { stop: () => sim.sleep(stopMs).then(() => STATE) };
+        starts.push(handed === state);
+        return { stop: () => sim.sleep(stopMs).then(() => state) };
       };
       node.singletons("feed", start, { keys, strict, ...(isFull && { maxJobsPerNode: jobs }) });
     },
@@ -50,6 +50,11 @@ describe.each([false, true])("with strict: %s", (strict) => {
     ],
     ["take minutes to cross the bus", { jobs: 150, bytesPerSecond: 1e5 }],
     ["are on their way to a full node", { jobs: 50, bytesPerSecond: 4e5, isFull: true }],
+    [
+      "exceed limits.messageBytes",
+      { jobs: 8, bytes: 1_500_000, bytesPerSecond: 1e6, limits: { outboundBytes: 2e6 } },
+    ],
+    ["are large, and wait on a full node", { jobs: 3, bytes: 1_500_000, bytesPerSecond: 1e6, isFull: true }],
   ])("J6: a drain hands over states that %s", async (_, deploy) => {
     expect(await replaceNode(strict, deploy)).toEqual(Array(deploy.jobs).fill(true));
   });

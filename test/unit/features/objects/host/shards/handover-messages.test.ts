@@ -18,7 +18,7 @@ function setUp(strict = false) {
       core: {
         clock,
         limits: { callMs: 300, drainMs: 0 },
-        outbox: { flow: { advancedAtMs: () => 0 } },
+        outbox: { flow: { bytes: 0 }, maxBodyBytes: 4_000 },
         drainDeadline: {},
         message: { bytes: 2_000 },
       },
@@ -43,8 +43,12 @@ function setUp(strict = false) {
         return world.canOwn;
       },
     },
-    placement: { assignedTo: () => ({ pid: world.assigned }), otherOwnerOf: () => world.other },
-    announceTransit: () => () => undefined,
+    placement: {
+      isHost: () => true,
+      assignedTo: () => ({ pid: world.assigned }),
+      otherOwnerOf: () => world.other,
+    },
+    membership: { announceTransit: () => () => undefined },
     onTaken: () => undefined,
   } as never);
   return { clock, events, handover, sent, world };
@@ -89,12 +93,12 @@ test("a shard that moves back to its previous node gets its object states back e
   expect(events).toEqual([]);
   handover.released(1);
   handover.released(1);
-  expect([sent, events]).toEqual([[], ["state 0", "state bell", "wake bell", "lost 1"]]);
+  expect([sent, events]).toEqual([[], ["state 0", "lost 1", "state bell", "wake bell"]]);
 });
 
 test("a node that cannot own a shard forwards the object states that it receives for the shard", () => {
   const { events, handover, sent, world } = setUp();
   world.canOwn = false;
-  handover.receive(1, recordsOf(1));
+  void handover.accept({ shard: 1, records: recordsOf(1) });
   expect([sent, events]).toEqual([["next:0"], []]);
 });

@@ -30,7 +30,7 @@ function setUp({
       core: {
         clock,
         limits: { callMs: 300, drainMs: 0 },
-        outbox: { flow: { advancedAtMs: () => 0 } },
+        outbox: { flow: { bytes: 0 }, maxBodyBytes: 20_000 },
         message: { bytes: 10_000 },
         drainDeadline: { isSet: isDraining },
       },
@@ -38,13 +38,18 @@ function setUp({
       memory: { fitsStoreless: () => true },
     },
     ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
-    announceTransit: () => () => undefined,
+    membership: { announceTransit: () => () => undefined },
     ownership: {
       moveScale: 2,
+      assigned: new Set(next === "self" ? [1] : []),
       isClosing: () => false,
       acquire: (_: number, waiter: { notify(isOwned: boolean): void }) => waiter.notify(isOwned) ?? true,
     },
-    placement: { assignedTo: () => (next === "" ? undefined : { pid: next }), otherOwnerOf: () => undefined },
+    placement: {
+      isHost: () => true,
+      assignedTo: () => (next === "" ? undefined : { pid: next }),
+      otherOwnerOf: () => undefined,
+    },
   } as never);
   const warnings = () =>
     warn.mock.calls.map(([{ objects }, message]) => `${objects}: ${message.slice(0, 15)}`);
@@ -60,23 +65,20 @@ test.each<[string, boolean, () => Promise<void>, string[]]>([
   ["one warning if the send fails", true, () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
   ["one warning if the node stops without a drain", false, closed, ["2: Objects in memo"]],
 ])("a handover of in-memory objects logs %s", async (_, isDraining, send, expected) => {
-  const { call, handover, warnings } = setUp({ isDraining });
+  const { call, clock, handover, warnings } = setUp({ isDraining });
   call.mockImplementation(send);
   void handover.handOver(1, TWO, undefined);
+  await new Promise(setImmediate);
+  clock.advanceBy(100);
   await new Promise(setImmediate);
   handover.reportUnsent();
   expect(warnings()).toEqual(expected);
 });
 
-test("a handover to a silent host ends after callMs, scaled by the concurrent moves", () => {
-  const { call, clock, handover } = setUp();
-  call.mockImplementation(hang);
+test("outside a drain, a handover's timeout grows with the concurrent moves", () => {
+  const { call, handover } = setUp({ isDraining: false });
   void handover.handOver(1, TWO, undefined);
-  const options = call.mock.lastCall?.[2] as { signal: AbortSignal };
-  clock.advanceBy(599);
-  expect(options.signal.aborted).toBe(false);
-  clock.advanceBy(1);
-  expect(options.signal.aborted).toBe(true);
+  expect(call.mock.lastCall?.[2]).toEqual({ timeoutMs: 600 });
 });
 
 test.each([
@@ -96,7 +98,7 @@ test.each([
   ["does not forward them if the shard is assigned to no host", "", 0],
 ])("a host that receives states but cannot acquire their shard %s", (_, next, sends) => {
   const { call, handover, onTaken } = setUp({ next, isOwned: false });
-  handover.receive(1, TWO);
+  void handover.accept({ shard: 1, records: TWO });
   handover.released(1);
   expect([call.mock.calls.length, onTaken.mock.calls]).toEqual([sends, []]);
 });
@@ -106,7 +108,7 @@ test.each([
   ["of persistent objects reloads them from its store", {}, [[1]]],
 ])("a node that receives a shard %s", (_, store, reloads) => {
   const { handover, onTaken, table } = setUp({ store });
-  handover.receive(1, TWO);
+  void handover.accept({ shard: 1, records: TWO });
   const records = table.receiveState.mock.calls.map(([, record]) => [
     isViewed(record),
     record.state === RECORD.state,

@@ -26,6 +26,7 @@ function setUp(definition: object = {}, store?: object, peers: HostView[] = []) 
       },
     },
     members: {
+      settled: async () => undefined,
       join: publish,
       update: publish,
       leave: vi.fn(),

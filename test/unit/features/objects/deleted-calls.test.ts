@@ -42,12 +42,12 @@ function shopOf(sim: Simulation, isStored: boolean, idleMs: number | undefined) 
   };
 }
 
-function withShop(
+async function withShop(
   isStored: boolean,
   run: (shop: ReturnType<typeof shopOf>) => Promise<void>,
   idleMs?: number,
 ) {
-  return simulate({ seeds: 1, workload: (sim) => run(shopOf(sim, isStored, idleMs)) });
+  await simulate({ seeds: 1, workload: (sim) => run(shopOf(sim, isStored, idleMs)) });
 }
 
 test.each([true, false])("ids outlast a deletion, idling and a move (store: %s)", (isStored) =>

@@ -196,7 +196,8 @@ export class WatchEventReplayer {
         );
         apply(event);
         this.#lastEventReadAtMs = record.cluster.nowMs;
-        if (this.#delayPerEventMs > 0)
+        // This timer would count as one that the stopped node has leaked.
+        if (this.#delayPerEventMs > 0 && this.#nodeInstance.state === "running")
           await new Promise<void>((resolve) =>
             this.#nodeInstance.clock.after(this.#delayPerEventMs, resolve),
           );

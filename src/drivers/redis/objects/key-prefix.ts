@@ -1,3 +1,4 @@
+import { OWNER } from "../../../features/objects/stores/owner.ts";
 import type { RequestTime } from "../../../features/objects/stores/request.ts";
 import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import { RedisFailure, unlessForbidden } from "./failure.ts";
@@ -20,6 +21,8 @@ export class KeyPrefix {
   async load(commands: Commands, request: RequestTime, script: Script, hash: string, args: string[]) {
     const reply = await runScript(commands, request, script, [hash], args);
     if (this.used === this.#other || !Array.isArray(reply) || String(reply[1]) !== "") return reply;
+    // Each prefix is a location with its own owner.
+    if (hash.includes(`{default/${OWNER.type}}`)) return reply;
     const otherHash = this.#other + hash.slice(this.used.length);
     const about = await commands.command(request, "HGET", otherHash, "about").catch(unlessForbidden);
     // This account cannot have saved there, and each further try would add an entry to the ACL log.

@@ -5,7 +5,7 @@ import type { ObjectStore, StoreRequest } from "../store.ts";
 /** On a store whose location the program has not named: the option that would name it, with its value. */
 export const DEFAULT_LOCATION = Symbol.for("rollcall.defaultLocation");
 /** Its state is the name of the cluster. No listing shows it, because it has a type of its own. */
-const OWNER = { type: "rollcall.owner", key: "cluster", shard: shardOf("rollcall.owner", "cluster") };
+export const OWNER = { type: "rollcall.owner", key: "cluster", shard: shardOf("rollcall.owner", "cluster") };
 
 /**
  * Records the cluster as the owner of a default location, unless it has one.

@@ -1,3 +1,4 @@
+import { Redis } from "ioredis";
 import { Pool } from "pg";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { defineObject, embeddedBus, type ObjectStore, startNode } from "../../../../src/index.ts";
@@ -74,4 +75,14 @@ describe.each(Object.entries(STORES))("the default of %s", (setting, start) => {
     const refusals = results.flatMap((result) => (result.status === "rejected" ? result.reason.message : []));
     expect(refusals).toEqual(Array(3).fill(expect.stringContaining("belongs to the cluster")));
   });
+});
+
+test("the default namespace has another owner under a keyPrefix", async () => {
+  const { url } = own(await RedisServer.start({ config: "appendonly yes" }));
+  const client = new Redis(url, { keyPrefix: "blog:", lazyConnect: true });
+  for (const [cluster, server] of Object.entries({ shop: url, blog: client })) {
+    const { host, node } = await hostIn(cluster, own(redisObjects(server)));
+    host();
+    expect(await node.object(Counter, cluster).add()).toBe(1);
+  }
 });

@@ -37,6 +37,8 @@ export class StoreClient {
   readonly searches: StoreQueue;
   /** The calls that have timed out while they waited for this store. */
   readonly missed = new MissedDeadlines();
+  /** The types that this node has hosted with the store, if it is a built-in one. */
+  readonly types = new Set<string>();
   readonly #random: Random;
   readonly #progress = new StoreProgress();
   readonly #owner: CachedCheck | undefined;

@@ -120,6 +120,37 @@ test("a host with the states replaces one that has lost its store", async () => 
   expect(isAble(nodes[1])).toBe(true);
 });
 
+test.each(["is refused", "has lost its store"])(
+  "a type without states serves from a store that has others, if its neighbor %s",
+  async (problem) => {
+    const Unused = defineObject("unused", { state: () => 0, calls: {} });
+    const host = (node: ClusterNode, store: ObjectStore) => {
+      node.host(Unused, { store });
+      node.host(Counter, { store });
+    };
+    const { nodes, shells } = await hostWith();
+    const [a, b, c] = nodes;
+    const [store, other] = [memoryObjects(), memoryObjects()];
+    host(a, store);
+    await addAll(shells, a);
+    if (problem === "is refused") {
+      host(b, other);
+      await shells.run(200);
+      await shells.until(a.drain());
+    } else {
+      // In each round, the neighbor claims a key second.
+      const keys = onClaim((count) =>
+        keys.filter((key) => key === keys[count - 1]).length % 2 === 0
+          ? Promise.reject(new Error("wrong password"))
+          : undefined,
+      );
+    }
+    host(c, store);
+    await shells.run(200);
+    expect(c.groups.localMembers(groupOf("unused")).map(hostMetaOf)).toMatchObject([{ isAble: true }]);
+  },
+);
+
 test("restarts with one store cause no warning, and comparisons end", async () => {
   const [store, keys] = [memoryObjects(), onClaim()];
   const { nodes, shells } = await hostWith(store, store, store);

@@ -1,7 +1,8 @@
+import { Socket } from "node:net";
 import { inspect } from "node:util";
 import { Redis } from "ioredis";
 import { Pool } from "pg";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import type { AnyDefinition } from "../../../src/features/objects/types.ts";
 import {
@@ -218,14 +219,20 @@ test.each<[string, (name: string) => ObjectStore]>([
   ["bucket", (bucket) => s3Objects({ client: { send() {} } as never, bucket })],
 ])("a store with another %s causes a warning", async (_, open) => {
   const { cluster, load } = await setUp(true);
-  // The simulated clock cannot wait for a real server.
-  const offline = { claim: async () => ({ turn: 1n }), due: async () => [], dueShards: async () => [] };
+  // No server runs at these addresses, so every request goes to memory.
+  const connect = vi.spyOn(Socket.prototype, "connect").mockReturnThis();
+  onTestFinished(() => connect.mockRestore());
+  const memory = memoryObjects();
+  const methods = ["claim", "save", "due", "dueShards", "list", "read"] as const;
+  const offline = Object.fromEntries(methods.map((name) => [name, memory[name]?.bind(memory)]));
   const warningsAfter = (name: string) => {
     load(name, {}, { store: Object.assign(open(name), offline) });
     return cluster.log.filter(({ message }) => message.includes("keeps its first one")).length;
   };
   expect(["first", "first", "second"].map(warningsAfter)).toEqual([0, 0, 1]);
   expect(inspect([cluster.log, open("first")], { showHidden: true })).not.toContain("hunter2");
+  await cluster.run(1_000);
+  expect(connect).not.toHaveBeenCalled();
 });
 
 test("a replaced service finishes its work, and gives new calls to the new code", async () => {

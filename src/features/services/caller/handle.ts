@@ -41,20 +41,8 @@ export class ServiceTarget implements HandleTarget {
     const timeoutMs = Number.isFinite(leftMs) ? uncapTimeout(Math.max(1, leftMs)) : wait.timeoutMs;
     const isNeededInDrain = parent === undefined ? this.drainCheck() : () => true;
     const { signal } = wait;
-    const isOutdated = this.#endsWithParent && parent?.hasEnded;
-    const invocation = {
-      service,
-      method,
-      kind,
-      args,
-      key,
-      timeoutMs,
-      signal,
-      isNeededInDrain,
-      parent,
-      meta,
-      isOutdated,
-    };
+    const fields = { service, method, kind, args, key, timeoutMs, signal, isNeededInDrain, parent, meta };
+    const invocation = this.#endsWithParent && parent?.hasEnded ? { ...fields, isOutdated: true } : fields;
     if (kind === undefined) return this.client.callOrStream(invocation);
     return kind === "streams" ? this.client.stream(invocation) : this.client.call(invocation);
   }

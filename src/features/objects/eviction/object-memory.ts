@@ -148,6 +148,14 @@ export class ObjectMemory {
     return this.fitsStoreless("handover", bytes);
   }
 
+  /** A handed-over state that is refused is lost. So viewed states and remnants that wait here make room for it at once. */
+  admitsHandover(bytes: number): boolean {
+    const { handed } = this.viewed;
+    if (!this.fitsStoreless("handover", bytes - handed.bytes)) return false;
+    while (handed.oldest !== undefined && !this.fitsStoreless("handover", bytes)) handed.oldest.evict();
+    return true;
+  }
+
   /** @throws LimitExceededError */
   checkGrowth(bytes: number): void {
     if (this.admitsStoreless("storelessGrowth", bytes)) return;

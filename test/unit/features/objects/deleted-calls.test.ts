@@ -172,3 +172,92 @@ test("a remnant that a host of 0.9.0 has used as a state does not run onAlarm", 
       expect(await node.object(Cart, "ann").items()).toEqual(["milk"]);
     },
   }));
+
+test("a remnant expires without state(), which may fail for a deleted key", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const accounts = new Map([["ann", ["tea"]]]);
+      const Cart = defineObject("cart", {
+        ...defineCart(undefined, []).definition,
+        state: (key) => accounts.get(String(key)) ?? Promise.reject(new Error("No such account.")),
+      });
+      node.host(Cart, { store: sim.objects });
+      await node.object(Cart, "ann", { id: "order" }).checkOut();
+      accounts.clear();
+      await sim.sleep(25 * HOUR_MS);
+      expect(await sim.objects.list?.("cart", { prefix: "", limit: 1 })).toMatchObject({ keys: [] });
+    },
+  }));
+
+test("the ids of deleted states make room for states that are handed over", () =>
+  simulate({
+    seeds: 1,
+    nodes: 4,
+    options: { limits: { objectBytes: 1_200_000 } },
+    async workload(sim) {
+      const [last, ...others] = sim.nodes as [ClusterNode, ...ClusterNode[]];
+      const { definition } = defineCart(undefined, []);
+      const Cart = defineObject("cart", {
+        ...definition,
+        calls: { ...definition.calls, checkOut: (self) => definition.calls.checkOut(self).padEnd(8_000) },
+      });
+      for (const node of sim.nodes) node.host(Cart);
+      await sim.sleep(2_000);
+      const carts = Array.from({ length: 100 }, (_, key) => last.object(Cart, `${key}`));
+      for (const cart of carts) await cart.add("x".repeat(2_000));
+      for (let key = 0; key < 300; key += 1)
+        await last.object(Cart, `gone ${key}`, { id: "order" }).checkOut();
+      for (const node of others) await node.drain();
+      await sim.sleep(2_000);
+      for (const cart of carts) expect(await cart.items()).toHaveLength(1);
+    },
+  }));
+
+test("after a split, an idle state stays like that of a running object", async () => {
+  async function itemsAfterSplit(idleMs: number | undefined) {
+    let items: unknown;
+    await simulate({
+      seeds: 1,
+      nodes: 2,
+      async workload(sim) {
+        const [first, second] = sim.nodes as [ClusterNode, ClusterNode];
+        const Cart = defineCart(idleMs, []);
+        const cartsOf = (node: ClusterNode) => [..."abcdefgh"].map((key) => node.object(Cart, key));
+        for (const node of sim.nodes) node.host(Cart);
+        await sim.sleep(2_000);
+        for (const cart of cartsOf(first)) await cart.add("tea");
+        await sim.sleep(180_000);
+        sim.partition([first], [second]);
+        await sim.sleep(30_000);
+        for (const cart of [...cartsOf(first), ...cartsOf(second)]) await cart.add("jam");
+        await sim.sleep(180_000);
+        sim.heal();
+        await sim.sleep(30_000);
+        items = await Promise.all(cartsOf(first).map((cart) => cart.add("milk")));
+      },
+    });
+    return items;
+  }
+  expect(await itemsAfterSplit(undefined)).toEqual(await itemsAfterSplit(Number.POSITIVE_INFINITY));
+});
+
+test("without a store, an alarm that onStop sets for an idle object fires", () =>
+  simulate({
+    seeds: 1,
+    nodes: 1,
+    async workload(sim) {
+      const [node] = sim.nodes as [ClusterNode];
+      const Cart = defineObject("cart", {
+        ...defineCart(undefined, []).definition,
+        onStop: (self, why) => why === "idle" && self.alarm(HOUR_MS),
+        onAlarm: (self) => self.end({ forget: true }),
+      });
+      node.host(Cart);
+      await node.object(Cart, "ann").add("tea");
+      await sim.sleep(2 * HOUR_MS);
+      expect((await node.states(Cart).list()).keys).toEqual([]);
+    },
+  }));

@@ -106,7 +106,7 @@ export class Handover {
   async accept({ large, records, shard }: HandoverFields): Promise<void> {
     const { cluster, membership, settings } = this.#options;
     if (large === undefined) await this.#receive(shard, records);
-    else if (cluster.memory.fitsStoreless("handover", this.#fetchingBytes + large.bytes)) {
+    else if (cluster.memory.admitsHandover(this.#fetchingBytes + large.bytes)) {
       this.#fetchingBytes += large.bytes;
       await fetchLargeState(cluster.core, large, cluster)
         .finally(() => (this.#fetchingBytes -= large.bytes))
@@ -134,7 +134,7 @@ export class Handover {
       onTaken(shard);
       let dropped = 0;
       for (const [text, record] of records) {
-        if (!cluster.memory.fitsStoreless("handover", record.state.length)) {
+        if (!cluster.memory.admitsHandover(record.state.length)) {
           dropped += 1;
           continue;
         }

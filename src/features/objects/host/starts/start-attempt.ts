@@ -1,3 +1,4 @@
+import { Value } from "../../../../kernel/values/value.ts";
 import type { Claimed, ObjectRecord } from "../../store.ts";
 import { callbackName } from "../../turn.ts";
 import type { ActivationHost } from "../activation/activation-host.ts";
@@ -5,6 +6,7 @@ import { type LoadedState, loadState, type RunHook } from "../activation/load-st
 import { OBJECT_BYTES } from "../activation/memory-account.ts";
 import { answersOf, hasRecentCall, isRemnant } from "../activation/remnant.ts";
 import type { AlarmStarts } from "../alarms/alarm-starts.ts";
+import { IncomingCall } from "../incoming-call.ts";
 import type { HandoverStates } from "../shards/handover-states.ts";
 import type { StoreProbe } from "../store/store-probe.ts";
 import type { FailedStarts } from "./failed-starts.ts";
@@ -23,7 +25,8 @@ export interface StartParts extends StartContext {
 export interface Attempt {
   /** `remnant` is set if the state was deleted less than a day ago. */
   readonly claimed: (Claimed & { readonly remnant?: ObjectRecord | undefined }) | undefined;
-  readonly wasDeleted?: boolean;
+  /** True if the object starts only so that an expired remnant is deleted. None of its code may run. */
+  readonly isExpiry?: boolean;
   readonly loaded: LoadedState | undefined;
 }
 
@@ -50,6 +53,10 @@ export async function attemptStart(
   const answers = wasDeleted ? answersOf(claimed.record) : undefined;
   const remnant = hasRecentCall(answers, cluster.core.clock.now().wallMs) ? claimed.record : undefined;
   if (wasDeleted) claimed = { turn: claimed.turn, remnant };
+  if (wasDeleted && !starting.turns.find((request) => request instanceof IncomingCall)) {
+    const empty = { state: Value.undefined.bytes, answers, isUnsaved: false, schemaError: undefined };
+    return { claimed, loaded: { ...empty, definition: parts.host.definition }, isExpiry: true };
+  }
   const run: RunHook = (name, hook) => {
     starting.enterHook(name);
     const site = { describe: () => callbackName(id, name) };
@@ -71,7 +78,7 @@ export async function attemptStart(
     cluster.memory.add(-bytes);
   }
   if (remnant !== undefined) loaded = { ...loaded, answers };
-  return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded, wasDeleted };
+  return starting.mustRepeat(loaded.state.length, bytes) ? undefined : { claimed, loaded };
 }
 
 function claim(parts: StartParts, starting: StartingObject, text: string, token: bigint | undefined) {

@@ -23,7 +23,7 @@ function setUp(strict = false) {
         message: { bytes: 2_000 },
       },
       log: { warn: ({ objects }: { objects: number }) => events.push(`lost ${objects}`) },
-      memory: { fitsStoreless: (_: string, bytes: number) => bytes < 100 },
+      memory: { admitsHandover: (bytes: number) => bytes < 100 },
       call: async (to: string, [, , part]: [unknown, unknown, HandoverRecords]) => {
         sent.push(`${to}:${part.map(([key]) => key)}`);
         if (world.error !== undefined) throw world.error;

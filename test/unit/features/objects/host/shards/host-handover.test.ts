@@ -35,7 +35,7 @@ function setUp({
         drainDeadline: { isSet: isDraining },
       },
       log: { warn },
-      memory: { fitsStoreless: () => true },
+      memory: { admitsHandover: () => true },
     },
     ...{ settings: { type: "t", definition: {}, store }, pid: "self", table, onTaken },
     membership: { announceTransit: () => () => undefined },

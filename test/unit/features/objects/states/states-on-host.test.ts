@@ -24,7 +24,7 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
   const limits = { storeRequests: 8, storeBytes: MIB };
   const memory = { admitsStoreless: () => true };
   const host = {
-    cluster: { core: { clock, message: { bytes: MIB } }, memory },
+    cluster: { core: { clock, message: { bytes: MIB }, outbox: { maxBodyBytes: MIB } }, memory },
     definition: { onAlarm: (() => undefined) as unknown },
     store: store && new StoreClient(store as ObjectStore, clock, new SeededRandom("1"), limits),
     ownsShard: () => is.owner,

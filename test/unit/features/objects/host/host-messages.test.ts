@@ -184,7 +184,7 @@ test.each([
   ["an inactive object merges", { merge }, undefined, 23],
   ["a starting object merges", { merge }, 50, 123],
   ["a running object merges", { merge }, 200, 123],
-  ["an inactive object without merge keeps the last of", {}, undefined, 3],
+  ["an inactive object without merge keeps the first of", {}, undefined, 2],
   ["a running object without merge ignores", {}, 200, 1],
 ])("%s the states that it receives from another node", async (_, parts, startedMs, expected) => {
   const { ask, shells, warnings } = await setUp(parts);

@@ -1,4 +1,5 @@
 import { BoundedQueue } from "../kernel/collections/bounded-queue.ts";
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { ScopeSet } from "./scope-set.ts";
 import type { NodeEffect } from "./types.ts";
@@ -65,10 +66,7 @@ export class PendingDowns {
 
   #hold(effect: DownEffect): void {
     const { node } = effect.down;
-    const held =
-      this.#heldByNode.get(node) ?? new BoundedQueue({ name: "monitors", items: Number.MAX_SAFE_INTEGER });
-    held.push(effect);
-    this.#heldByNode.set(node, held);
+    getOrCreate(this.#heldByNode, node, () => new BoundedQueue()).push(effect);
     this.#heldMonitors.add(effect.monitor);
   }
 }

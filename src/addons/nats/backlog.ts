@@ -9,10 +9,8 @@ const MESSAGES_PER_TURN = 256;
 export class Backlog {
   readonly #clock: Clock;
   readonly #limits: Readonly<Record<keyof BridgeLimits, number>>;
-  readonly #queue = new BoundedQueue<{ deliver(): void; bytes: number }>({
-    name: "pendingMessages",
-    items: Number.MAX_SAFE_INTEGER,
-  });
+  /** Limited by `pendingMessages`. */
+  readonly #queue = new BoundedQueue<{ deliver(): void; bytes: number }>();
   #bytes = 0;
   #deliveredInTurn = 0;
 

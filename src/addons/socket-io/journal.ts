@@ -65,7 +65,8 @@ export class Journal<Session extends Member> {
   bytes = 0;
   position = 0;
   readonly #tag: string;
-  readonly #entries = new BoundedQueue<Entry>({ name: "recoveryBytes", items: Number.MAX_SAFE_INTEGER });
+  /** Limited by `recoveryBytes`. */
+  readonly #entries = new BoundedQueue<Entry>();
   readonly #namespaces = new Map<string, Map<Key, RoomLog>>();
   #loss: Entry | undefined;
 

@@ -235,7 +235,8 @@ function newIncoming(epoch: number) {
 
 /** `chunks` are unacknowledged and follow the `acked` earlier ones; `sent` of them were sent. `rest` is the uncut end of a long line. */
 function newStream(epoch: number) {
-  const lines = new BoundedQueue<string>({ name: "bufferBytes", items: Number.MAX_SAFE_INTEGER });
+  // Limited by `bufferBytes`.
+  const lines = new BoundedQueue<string>();
   return {
     epoch,
     /** The peer has confirmed the epoch. */

@@ -3,7 +3,7 @@ import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
 /** Limits concurrent operations. Waiters run in arrival order. */
 export class Semaphore {
   #free: number;
-  readonly #waiting = new BoundedQueue<() => void>({ name: "waiting", items: Number.MAX_SAFE_INTEGER });
+  readonly #waiting = new BoundedQueue<() => void>();
 
   constructor(count: number) {
     this.#free = count;

@@ -10,21 +10,16 @@ const SMALL_RING_SIZE = 1_024;
  * queue drains.
  */
 export class BoundedQueue<T> {
-  /** Name of the option under `limits` that sets the capacity. Callers use it in errors and counters when the queue is full. */
-  readonly limit: string;
   readonly capacity: number;
   // Ring buffer: `#length` items starting at `#head`, wrapping around. Its size is a power of two, so a bit mask replaces modulo.
   #ring: (T | undefined)[] = new Array<T | undefined>(MIN_RING_SIZE);
   #head = 0;
   #length = 0;
 
-  constructor(limit: { readonly name: string; readonly items: number }) {
-    invariant(
-      Number.isInteger(limit.items) && limit.items >= 1,
-      `the limit ${limit.name} is a whole number from 1`,
-    );
-    this.limit = limit.name;
-    this.capacity = limit.items;
+  /** @param capacity omit it if the owner limits the queue by other means, such as a budget of bytes */
+  constructor(capacity = Number.MAX_SAFE_INTEGER) {
+    invariant(Number.isInteger(capacity) && capacity >= 1, "a queue's capacity is a whole number from 1");
+    this.capacity = capacity;
   }
 
   get length(): number {

@@ -47,7 +47,7 @@ export class ReturnQueues {
     if (item.isSend && !this.#budget.hasRoom(item.bytes))
       throw this.#budget.error("Too many messages are waiting to go back to their senders");
     const queue = this.#byRoute.get(route) ?? {
-      waiting: new BoundedQueue<Return>({ name: this.#budget.limit, items: Number.MAX_SAFE_INTEGER }),
+      waiting: new BoundedQueue<Return>(),
       batchBytes: 0,
     };
     this.#byRoute.set(route, queue);

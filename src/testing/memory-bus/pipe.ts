@@ -22,7 +22,7 @@ export class Pipe {
   readonly #clock: Clock;
   readonly #delayMs: number;
   readonly #msPerByte: number;
-  readonly #queue = new BoundedQueue<Queued>({ name: "MAX_QUEUED_FRAMES", items: MAX_QUEUED_FRAMES });
+  readonly #queue = new BoundedQueue<Queued>(MAX_QUEUED_FRAMES);
   #busyUntilMs = 0;
   #stalls = 0;
   #stalledAtMs = 0;

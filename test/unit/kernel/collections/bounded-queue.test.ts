@@ -7,7 +7,7 @@ import { InvariantError } from "../../../../src/kernel/errors/errors.ts";
 import { collectGarbage, heapUsed } from "../../../support/memory/heap.ts";
 
 function queueOf(items: number): BoundedQueue<number> {
-  return new BoundedQueue<number>({ name: "mailbox", items });
+  return new BoundedQueue<number>(items);
 }
 
 describe("a bounded queue", () => {
@@ -59,7 +59,6 @@ describe("a bounded queue", () => {
   test("a full bounded queue refuses items until there is room again", () => {
     const queue = queueOf(2);
     expect([queue.push(1), queue.push(2), queue.push(3)]).toEqual([true, true, false]);
-    expect(queue.limit).toBe("mailbox");
     expect(queue.shift()).toBe(1);
     expect(queue.push(4)).toBe(true);
     expect([queue.shift(), queue.shift(), queue.shift()]).toEqual([2, 4, undefined]);
@@ -71,7 +70,7 @@ describe("a bounded queue", () => {
   });
 
   test("a bounded queue keeps no reference to removed items", async () => {
-    const queue = new BoundedQueue<object>({ name: "mailbox", items: 10 });
+    const queue = new BoundedQueue<object>(10);
     queue.push({ oldest: true });
     queue.push({ oldest: false });
     const taken = new WeakRef(queue.shift() ?? {});
@@ -84,7 +83,7 @@ describe("a bounded queue", () => {
 
   test("a bounded queue frees the memory of a burst as it drains", () => {
     const burst = 500_000;
-    const queue = new BoundedQueue<object>({ name: "mailbox", items: burst });
+    const queue = new BoundedQueue<object>(burst);
     const item = {};
     for (let index = 0; index < burst; index += 1) queue.push(item);
     const full = heapUsed();

@@ -6,8 +6,6 @@ import type { StoreResult } from "./send-to-store.ts";
 const LARGE_BYTES = 2 ** 20;
 /** While other requests are waiting, only one in this many requests sent is a deferred one (whose callers have given up). */
 const DEFERRED_EVERY = 10;
-/** The queues need no limit of their own: each object has at most one live request, and an alarm search at most 64. */
-const QUEUE_LIMIT = { name: "maxObjects", items: Number.MAX_SAFE_INTEGER } as const;
 
 /** One attempt of a store request. Its functions are called when it reaches the front of the queue. */
 export interface StoreJob<T> {
@@ -36,8 +34,9 @@ export class StoreBacklog {
   readonly #bytes: ByteBudget;
   readonly #smallBytes: number;
   /** These two queues alternate, so that retries and large requests do not hold up the ordinary ones. */
-  readonly #ordinary = new BoundedQueue<WaitingJob>(QUEUE_LIMIT);
-  readonly #slowLane = new BoundedQueue<WaitingJob>(QUEUE_LIMIT);
+  // They need no limit of their own: each object has at most one live request, and an alarm search at most 64.
+  readonly #ordinary = new BoundedQueue<WaitingJob>();
+  readonly #slowLane = new BoundedQueue<WaitingJob>();
   readonly #deferred = new Map<StoreJob<unknown>, WaitingJob>();
   #taken = 0;
   /** Total number of requests removed from the two queues. */

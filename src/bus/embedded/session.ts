@@ -1,4 +1,5 @@
 import type { Socket } from "node:net";
+import { tryParseJson } from "../../kernel/text/json.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { WriteBuffer } from "../write-buffer.ts";
 import type { Broker } from "./broker.ts";
@@ -146,10 +147,8 @@ export class Session implements CommandSink {
   }
 
   onConnect(json: Buffer): void {
-    let options: unknown;
-    try {
-      options = JSON.parse(json.toString());
-    } catch {
+    const options = tryParseJson(json.toString());
+    if (options === undefined) {
       this.refuse("Parser Error");
       return;
     }

@@ -1,3 +1,4 @@
+import { tryParseJson } from "../../kernel/text/json.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { NatsServerInfo } from "./client.ts";
 
@@ -33,9 +34,5 @@ export function readClientName(advisory: Uint8Array): string | undefined {
 }
 
 export function parseJson(data: Uint8Array): unknown {
-  try {
-    return JSON.parse(new TextDecoder().decode(data));
-  } catch {
-    return undefined;
-  }
+  return tryParseJson(new TextDecoder().decode(data));
 }

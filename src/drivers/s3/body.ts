@@ -1,5 +1,6 @@
 import { z } from "zod";
 import type { ObjectRecord } from "../../features/objects/store.ts";
+import { tryParseJson } from "../../kernel/text/json.ts";
 
 /** The header of an object's file: everything except its state. */
 export interface FileHeader {
@@ -44,21 +45,14 @@ const HEADER_SCHEMA = z.object({
 /** @returns undefined if it is not what `encodeBody` writes */
 export function decodeBody(body: Uint8Array): Decoded | undefined {
   const end = body.indexOf(10);
-  const { data } = HEADER_SCHEMA.safeParse(parseLine(body.subarray(0, Math.max(0, end))));
+  const line = Buffer.from(body.subarray(0, Math.max(0, end))).toString();
+  const { data } = HEADER_SCHEMA.safeParse(tryParseJson(line));
   if (data === undefined) return undefined;
   const { alarm, alarmMs, version } = data;
   const state = new Uint8Array(body.subarray(end + 1));
   // A state without its version must not be read as "no state".
   if (version === undefined && state.length > 0) return undefined;
   return { head: { ...data, version, alarmMs, alarm }, state };
-}
-
-function parseLine(line: Uint8Array): unknown {
-  try {
-    return JSON.parse(Buffer.from(line).toString());
-  } catch {
-    return undefined;
-  }
 }
 
 export function recordOf({ alarmMs, version }: FileHeader, state: Uint8Array): ObjectRecord | undefined {

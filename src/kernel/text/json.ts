@@ -14,6 +14,7 @@ export interface JsonLoss {
 /** Parsing the JSON would lose data. The message gives the location, the problem, and what to send instead. */
 export class JsonLossError extends Error {}
 
+const BACKSLASH = 0x5c;
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 /** Shorter numbers without an exponent are always exact. */
 const MIN_INEXACT_CHARS = 16;
@@ -31,6 +32,15 @@ export function readJson(text: string, root = ""): unknown {
   const value = parseJson(text);
   for (const loss of findJsonLosses(text)) throw new JsonLossError(describeLoss(loss, root));
   return value;
+}
+
+/** Returns undefined if the text is not JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }
 
 /** Like `JSON.parse`, whose error repeats the text around an unexpected token. @throws SyntaxError */
@@ -74,14 +84,14 @@ export function* findJsonLosses(text: string): Generator<JsonLoss> {
     if (character === '"') {
       const end = endOfString(text, index);
       if (isKeyNext && container?.keys !== undefined) {
-        const raw = text.slice(index + 1, end - 1);
+        const raw = text.slice(index + 1, end);
         const key = raw.includes("\\") ? (JSON.parse(`"${raw}"`) as string) : raw;
         container.currentKey = key;
         if (container.keys.has(key)) yield loss("appears twice. Send each key only once.");
         container.keys.add(key);
         isKeyNext = false;
       }
-      index = end - 1;
+      index = end;
     } else if (character === "{" || character === "[") {
       if (containers.length === MAX_SCAN_DEPTH) return;
       isKeyNext = character === "{";
@@ -102,13 +112,14 @@ export function* findJsonLosses(text: string): Generator<JsonLoss> {
   }
 }
 
-/** @returns the index after the closing quote */
-function endOfString(text: string, start: number): number {
-  for (let end = text.indexOf('"', start + 1); ; end = text.indexOf('"', end + 1)) {
+/** @returns the index of the closing quote, or the length of the text if there is none */
+export function endOfString(text: string, start: number): number {
+  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
     let backslashes = 0;
-    while (text[end - 1 - backslashes] === "\\") backslashes += 1;
-    if (backslashes % 2 === 0) return end + 1;
+    while (text.charCodeAt(end - backslashes - 1) === BACKSLASH) backslashes += 1;
+    if (backslashes % 2 === 0) return end;
   }
+  return text.length;
 }
 
 function isDigit(character: string | undefined): boolean {

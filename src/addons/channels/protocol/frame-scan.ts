@@ -1,3 +1,4 @@
+import { endOfString } from "../../../kernel/text/json.ts";
 import type { ClientMessage } from "./messages.ts";
 
 // What can be known of a client's frame before its payload is parsed, which is the costly part.
@@ -14,7 +15,6 @@ const ZERO = 0x30;
 const NINE = 0x39;
 const COLON = 0x3a;
 const BRACKET = 0x5b;
-const BACKSLASH = 0x5c;
 const END_BRACKET = 0x5d;
 const BRACE = 0x7b;
 const END_BRACE = 0x7d;
@@ -101,13 +101,4 @@ export function decodeOutline(text: string): unknown {
   } catch {
     return undefined;
   }
-}
-
-function endOfString(text: string, start: number): number {
-  for (let end = text.indexOf('"', start + 1); end >= 0; end = text.indexOf('"', end + 1)) {
-    let backslashes = 0;
-    while (text.charCodeAt(end - backslashes - 1) === BACKSLASH) backslashes += 1;
-    if (backslashes % 2 === 0) return end;
-  }
-  return text.length;
 }

@@ -1,5 +1,6 @@
 import { join } from "node:path";
 import { messageOf } from "../../../../kernel/errors/errors.ts";
+import { tryParseJson } from "../../../../kernel/text/json.ts";
 import { looseFields } from "../../../../kernel/validation/unknown-fields.ts";
 import type { ObjectRecord } from "../../store.ts";
 import { DamagedError, damaged } from "../damage.ts";
@@ -140,11 +141,7 @@ export class ObjectFolder {
 function parseState(content: Buffer): StateFile | undefined {
   const end = content.indexOf("\n");
   if (end < 0) return undefined;
-  try {
-    const { key, version } = looseFields<"key" | "version">(JSON.parse(content.toString("utf8", 0, end)));
-    if (typeof key !== "string" || typeof version !== "number") return undefined;
-    return { key, version, state: content.subarray(end + 1) };
-  } catch {
-    return undefined;
-  }
+  const { key, version } = looseFields<"key" | "version">(tryParseJson(content.toString("utf8", 0, end)));
+  if (typeof key !== "string" || typeof version !== "number") return undefined;
+  return { key, version, state: content.subarray(end + 1) };
 }

@@ -1,4 +1,5 @@
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import type { ExitReason, NodeDownCause } from "../../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import type { Now } from "../../kernel/time/clock.ts";
@@ -39,7 +40,6 @@ interface MonitorsOptions {
 
 /** Cumulative counters since the node started. */
 interface MonitorCounts {
-  readonly fired: number;
   readonly checks: number;
   /** Times that a watcher was asked for its full watch list after a message was lost. */
   readonly repairs: number;
@@ -66,7 +66,6 @@ export class Monitors {
   readonly #downCauses = new Map<NodeId, NodeDownCause>();
   #checkAtMs: number | undefined;
   #nowMs = 0;
-  #fired = 0;
   #checks = 0;
   #effects: MonitorEffect[] = [];
 
@@ -93,7 +92,7 @@ export class Monitors {
 
   /** Cumulative counters since the node started. */
   get counts(): MonitorCounts {
-    return { fired: this.#fired, checks: this.#checks, repairs: this.#incoming.repairs };
+    return { checks: this.#checks, repairs: this.#incoming.repairs };
   }
 
   step(input: MonitorInput, now: Now): readonly MonitorEffect[] {
@@ -291,7 +290,6 @@ export class Monitors {
   }
 
   #fire(monitor: number, down: Down): void {
-    this.#fired += 1;
     this.#effects.push({ kind: "fire", monitor, down });
   }
 
@@ -300,11 +298,7 @@ export class Monitors {
   }
 
   #watchedNode(node: NodeId): OutgoingWatches {
-    const known = this.#watched.get(node);
-    if (known !== undefined) return known;
-    const watched = new OutgoingWatches();
-    this.#watched.set(node, watched);
-    return watched;
+    return getOrCreate(this.#watched, node, () => new OutgoingWatches());
   }
 
   #dropIfIdle(node: NodeId, watched: OutgoingWatches): void {

@@ -3,6 +3,7 @@ import { MalformedError } from "../kernel/errors/malformed.ts";
 import { quote } from "../kernel/errors/quote.ts";
 import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
 import { copyString } from "../kernel/validation/text.ts";
+import { defineOwn } from "../kernel/values/graph-decoder.ts";
 import { Value } from "../kernel/values/value.ts";
 import { bytes, causeIn, type Field, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
 
@@ -136,20 +137,11 @@ function toWire(thrown: unknown): WireError {
 function fromWire(wire: WireError): unknown {
   if (wire.thrown !== undefined) return Value.fromBytes(wire.thrown).ownedCopy().get();
   const error = new Error(wire.message);
-  if (wire.errorName !== "" && wire.errorName !== "Error") define(error, "name", wire.errorName);
-  if (wire.code !== undefined) define(error, "code", wire.code);
+  if (wire.errorName !== "" && wire.errorName !== "Error") defineOwn(error, "name", wire.errorName, false);
+  if (wire.code !== undefined) defineOwn(error, "code", wire.code, true);
   // Replace the stack, which would misleadingly point at this decoder.
-  define(error, "stack", `${error.name}: ${error.message}`);
+  defineOwn(error, "stack", `${error.name}: ${error.message}`, false);
   return error;
-}
-
-function define(error: Error, key: string, value: string): void {
-  Object.defineProperty(error, key, {
-    value,
-    writable: true,
-    configurable: true,
-    enumerable: key === "code",
-  });
 }
 
 function textOf(part: unknown): string {

@@ -64,11 +64,6 @@ export function incarnationOf(node: NodeId): string {
   return node.slice(node.lastIndexOf("@") + 1);
 }
 
-/** When the node started, by its own wall clock. */
-export function startTimeOf(node: NodeId): number {
-  return Number.parseInt(incarnationOf(node).slice(0, TIME_DIGITS), 36);
-}
-
 export function makePid(node: NodeId, serial: number): Pid {
   // V8 keeps an object for each concatenation with a long string, so the short parts are joined first.
   const suffix = `/${serial.toString(36)}`;

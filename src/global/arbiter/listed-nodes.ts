@@ -1,13 +1,8 @@
 import type { NodeId } from "../../kernel/ids.ts";
-
-interface Listable {
-  readonly id: NodeId;
-  readonly hash: number;
-  readonly status: "joining" | "active" | "leaving";
-}
+import type { Candidate } from "./arbiter-choice.ts";
 
 interface ListedNodesPort {
-  peers(): Iterable<Listable>;
+  peers(): Iterable<Candidate>;
   /** This node's part of the digest: 0 once it is leaving. */
   ownHash(): number;
   isSuspect(node: NodeId): boolean;
@@ -26,11 +21,11 @@ export class ListedNodes {
     this.#port = port;
   }
 
-  has(peer: Listable, withSuspects: boolean): boolean {
+  has(peer: Candidate, withSuspects: boolean): boolean {
     return peer.status !== "leaving" && (withSuspects || !this.#port.isSuspect(peer.id));
   }
 
-  peers(withSuspects: boolean): readonly Listable[] {
+  peers(withSuspects: boolean): readonly Candidate[] {
     return [...this.#port.peers()].filter((peer) => this.has(peer, withSuspects));
   }
 
@@ -43,7 +38,7 @@ export class ListedNodes {
     return withSuspects ? this.#digests.all : this.#digests.unsuspected;
   }
 
-  added(peer: Listable): void {
+  added(peer: Candidate): void {
     const digests = this.#digests;
     if (digests === undefined) return;
     if (this.has(peer, true)) digests.all = (digests.all + peer.hash) >>> 0;

@@ -11,15 +11,9 @@ export interface LeaseHost {
   release(lease: HeldLease): Promise<void>;
 }
 
-interface HeldLeaseOptions {
+interface HeldLeaseOptions
+  extends Pick<HeldLease, "key" | "scope" | "name" | "pid" | "claim" | "token" | "onLost"> {
   readonly host: LeaseHost;
-  readonly key: string;
-  readonly scope: string;
-  readonly name: string;
-  readonly pid: Pid;
-  readonly claim: number;
-  readonly token: bigint;
-  readonly onLost: "exit" | "notify";
 }
 
 /** A lease that a process of this node was granted. */

@@ -1,3 +1,4 @@
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { Entry } from "./entry.ts";
 import { PositionIndex } from "./position-index.ts";
@@ -164,12 +165,7 @@ class LargeGroup {
   }
 
   #listFor({ owner }: Entry): NodeMemberList {
-    let list = this.#byNode.get(owner.id);
-    if (list === undefined) {
-      list = { first: undefined, last: undefined, size: 0 };
-      this.#byNode.set(owner.id, list);
-    }
-    return list;
+    return getOrCreate(this.#byNode, owner.id, () => ({ first: undefined, last: undefined, size: 0 }));
   }
 }
 

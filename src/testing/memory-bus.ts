@@ -1,5 +1,6 @@
 import type { Bus, BusConnection, BusConnectOptions } from "../bus/port.ts";
 import { SubscriberIndex } from "../bus/subscriber-index.ts";
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
 import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 import type { Random } from "../kernel/random.ts";
 import type { Clock } from "../kernel/time/clock.ts";
@@ -436,13 +437,9 @@ export class MemoryNetwork {
   }
 
   #link(from: string, to: string): MemoryLink {
-    const outgoing = this.#links.get(from) ?? new Map<string, MemoryLink>();
-    this.#links.set(from, outgoing);
-    const known = outgoing.get(to);
-    if (known !== undefined) return known;
-    const link = new MemoryLink(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
-    outgoing.set(to, link);
-    return link;
+    const outgoing = getOrCreate(this.#links, from, () => new Map());
+    const create = () => new MemoryLink(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
+    return getOrCreate(outgoing, to, create);
   }
 }
 

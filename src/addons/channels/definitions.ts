@@ -1,7 +1,7 @@
 import type { AnyObjectType, StandardSchema } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { checkKeys, checkWholeNumber } from "../../kernel/validation/options.ts";
+import { checkBoolean, checkKeys, checkWholeNumber } from "../../kernel/validation/options.ts";
 import { isSchema } from "../../kernel/validation/schema.ts";
 import { isText } from "../../kernel/validation/text.ts";
 import { checkLiveRoute } from "./live/live-objects.ts";
@@ -166,9 +166,4 @@ function checkPresenceBatchMs({ presence, presenceBatchMs = 0 }: Options): numbe
     "left out",
     "presenceBatchMs needs presence: true.",
   );
-}
-
-function checkBoolean(path: string, value: unknown): boolean {
-  if (typeof value === "boolean") return value;
-  throw new InvalidArgumentError(path, value, "true or false");
 }

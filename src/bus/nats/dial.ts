@@ -14,6 +14,7 @@ import {
   UnauthorizedError,
 } from "../../kernel/errors/errors.ts";
 import { randomId } from "../../kernel/random.ts";
+import { untilAborted } from "../../kernel/time/clock.ts";
 import { isRecord, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { BuiltInNatsClient } from "./built-in-client.ts";
@@ -130,14 +131,11 @@ function reserveIfNoEcho(client: NatsClient): () => void {
   return () => void Reflect.deleteProperty(client, IN_USE);
 }
 
-function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return work;
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(signal.reason);
-    signal.addEventListener("abort", onAbort, { once: true });
-    if (signal.aborted) onAbort();
-    work.then(resolve, reject).finally(() => signal.removeEventListener("abort", onAbort));
-  });
+  await untilAborted(signal, work);
+  signal.throwIfAborted();
+  return work;
 }
 
 function remedyFor(cause: unknown): string {

@@ -2,6 +2,7 @@ import type { NameEvent } from "../../global/types.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
 import type { GroupEvent, Member } from "../../groups/types.ts";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
+import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { invariant } from "../../kernel/errors/errors.ts";
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
 import type { Clock, IdleUntil } from "../../kernel/time/clock.ts";
@@ -61,11 +62,10 @@ export class SingletonDirectory implements JobDirectory {
     const group = name.length > MAX_NAME_CHARS ? groupOf(name) : this.#groups.get(name);
     if (group === undefined) return this.#viewOfListed(name, isStrict);
     const list = this.#reader.memberList(group);
-    let views = this.#views.get(list);
-    if (views === undefined) {
-      views = { plain: readView(list, false), strict: readView(list, true) };
-      this.#views.set(list, views);
-    }
+    const views = getOrCreate(this.#views, list, () => ({
+      plain: readView(list, false),
+      strict: readView(list, true),
+    }));
     return (isStrict ? views.strict : views.plain) ?? this.#viewOfListed(name, isStrict);
   }
 

@@ -331,12 +331,11 @@ export class NameTable {
   }
 
   #table(owner: NodeId): OwnerTable {
-    let table = this.#owners.get(owner);
-    if (table === undefined) {
-      table = { owner, entries: new EntriesByProcess(this.budget), heldCount: 0 };
-      this.#owners.set(owner, table);
-    }
-    return table;
+    return getOrCreate(this.#owners, owner, () => ({
+      owner,
+      entries: new EntriesByProcess(this.budget),
+      heldCount: 0,
+    }));
   }
 
   #put(table: OwnerTable, entry: NameEntry, { reason, successor, ended }: NamePut): void {

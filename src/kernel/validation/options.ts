@@ -63,6 +63,7 @@ export function invalidOption(
 }
 
 /** @throws InvalidArgumentError */
-export function checkBoolean(path: string, value: unknown): void {
-  if (typeof value !== "boolean") throw new InvalidArgumentError(path, value, "true or false");
+export function checkBoolean(path: string, value: unknown): boolean {
+  if (typeof value === "boolean") return value;
+  throw new InvalidArgumentError(path, value, "true or false");
 }

@@ -1,3 +1,4 @@
+import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import type { Value } from "../../../../kernel/values/value.ts";
 import { encodeState } from "./record.ts";
 
@@ -51,15 +52,35 @@ function* droppedFields(output: unknown, input: unknown, seen: Set<unknown>): It
   if (output instanceof Map && input instanceof Map)
     for (const [key, part] of output) yield* droppedFields(part, input.get(key), seen);
   else if (isList(output) && isList(input)) {
-    // A transform may have sorted or filtered the items. One that it has changed is the first that no other item matches.
-    const rest = [...input];
-    const take = (index: number): unknown => (index === -1 ? undefined : rest.splice(index, 1)[0]);
-    const pairs = [...output].map((item) => [item, take(rest.findIndex((other) => agree(item, other)))]);
-    for (const [item, before = rest.shift()] of pairs) yield* droppedFields(item, before, seen);
+    for (const [item, before] of pairsOf([...output], [...input])) yield* droppedFields(item, before, seen);
   } else if (!isList(output) && !isList(input))
     for (const [name, value] of Object.entries(input))
       if (Object.hasOwn(output, name)) yield* droppedFields(Reflect.get(output, name), value, seen);
       else yield [output, name, value];
+}
+
+/**
+ * Pairs each item with the one that it was made from. A transform may have sorted, filtered or changed them. An item whose origin
+ * is in doubt gets none, because another item's fields would be worse than none.
+ */
+function pairsOf(items: readonly unknown[], originals: readonly unknown[]): (readonly [unknown, unknown])[] {
+  // Comparing each item with all originals would take quadratic time.
+  const [field = ""] = Object.entries(Object(items[0])).find(([, part]) => !isObject(part)) ?? [];
+  const byField = new Map<unknown, number[]>();
+  for (const [index, other] of originals.entries())
+    getOrCreate(byField, Object(other)[field], () => []).push(index);
+  const originsOf = (item: unknown): number[] =>
+    [...new Set([Object(item)[field], undefined])]
+      .flatMap((value) => byField.get(value) ?? [])
+      .filter((index) => agree(item, originals[index]));
+  const isKept = (index: number): boolean => agree(items[index], originals[index]);
+  const keepsOrder =
+    items.length === originals.length &&
+    items.every((item, index) => isKept(index) || originsOf(item).every(isKept));
+  return items.flatMap((item, index) => {
+    const [origin, second] = keepsOrder || !isObject(item) ? [index] : originsOf(item);
+    return origin === undefined || second !== undefined ? [] : [[item, originals[origin]] as const];
+  });
 }
 
 /** True if no field that both have differs. */

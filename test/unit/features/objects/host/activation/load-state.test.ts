@@ -80,6 +80,26 @@ test.each<[string, unknown, unknown, unknown, boolean]>([
     true,
   ],
   [
+    "capped by a transform, and no item gets the fields of another",
+    z.array(z.object({ title: z.string().trim() })).transform((all) => all.slice(-2)),
+    [{ title: "a", paid: true }, { title: "b", paid: false }, { title: "c " }],
+    [{ title: "b", paid: false }, { title: "c" }],
+    true,
+  ],
+  [
+    "changed by a transform that makes two items equal",
+    z.array(z.object({ mail: z.string().toLowerCase() })),
+    [
+      { mail: "Ann", id: 1 },
+      { mail: "ann", id: 2 },
+    ],
+    [
+      { mail: "ann", id: 1 },
+      { mail: "ann", id: 2 },
+    ],
+    true,
+  ],
+  [
     "stripped of the record entries that a transform removes",
     z
       .record(z.string(), counter)

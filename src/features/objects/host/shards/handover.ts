@@ -188,7 +188,12 @@ export class Handover {
         if (!isReplaced && (!this.#mayResend(shard, error) || monotonicNow(clock) >= endsAtMs)) throw error;
       }
     }
-    if (!ownership.isClosing(shard)) return void this.#receive(shard, records);
+    if (!ownership.isClosing(shard)) {
+      if (ownership.assigned.has(shard)) return void this.#receive(shard, records);
+      // This host is leaving, which the placement does not show yet. Once it has ended, it never will.
+      await pause(clock, RETRY_MS);
+      return nextOwner() === pid ? undefined : this.#send(shard, records);
+    }
     const retained = this.#retained.get(shard) ?? [];
     this.#retained.set(shard, [...retained, { records, endTransit: membership.announceTransit(shard) }]);
   }

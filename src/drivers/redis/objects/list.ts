@@ -2,6 +2,7 @@ import { isKey } from "../../../features/objects/shards.ts";
 import type { Key, KeyPage, KeyQuery } from "../../../features/objects/store.ts";
 import { encodePrefixes } from "../../../features/objects/stores/id.ts";
 import type { RequestTime } from "../../../features/objects/stores/request.ts";
+import { tryParseJson } from "../../../kernel/text/json.ts";
 import { RedisFailure } from "./failure.ts";
 import { listOf } from "./replies.ts";
 import { type Commands, LIST, runScript } from "./script.ts";
@@ -41,7 +42,7 @@ export async function listKeys(
       continue;
     }
     // A name that is no key belongs to a type whose own name contains "}:state:".
-    keys.push(...texts.map(parse).filter(isKey));
+    keys.push(...texts.map(tryParseJson).filter(isKey));
     [scan, server] = [next === "0" ? "" : next, runId];
     if (texts.length < room / 2) count = Math.min(4 * count, MAX_COUNT);
   }
@@ -53,16 +54,8 @@ export async function listKeys(
 }
 
 function cursorOf(after: string | undefined): Cursor {
-  const cursor = after === undefined ? ["0", "", []] : parse(after);
+  const cursor = after === undefined ? ["0", "", []] : tryParseJson(after);
   if (Array.isArray(cursor) && /^\d*$/.test(cursor[0]) && Array.isArray(cursor[2]))
     return cursor as unknown as Cursor;
   throw new RedisFailure("`after` is not from a listing of this store.");
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -279,7 +279,7 @@ const ROWS: readonly Row[] = [
   ],
   [
     "byte size of the state that a singleton hands over",
-    MESSAGE,
+    64 * KIB * KIB,
     (size, fixture) => handOver(fixture, "x", encodedIn(size)),
   ],
   [

@@ -60,6 +60,7 @@ test("the todo example with PostgreSQL loses and duplicates no edit when nodes a
     { type: "list", count: 1 },
     { type: "person", count: 2 + 2 * FRIENDS.length },
     { type: "rollcall.history.channels", count: 1 },
+    { type: "rollcall.owner", count: 1 },
   ]);
 });
 

@@ -132,10 +132,10 @@ test("a draining channel server answers an HTTP/2 long poll, and then closes the
   await closed;
 });
 
-test("an HTTPS channel server accepts a plain-HTTP Origin of the same host, with one warning", async () => {
+test("an HTTPS channel server refuses a plain-HTTP Origin of the same host, with one warning", async () => {
   const { host, problems, request } = await open(createSecureServer(tls));
   expect(problems).toEqual([]);
   for (const _ of [1, 2])
-    expect(await answerOf(request("POST", { origin: `http://${host}` }).end(JOIN))).toEqual({ status: 200 });
-  expect(problems).toEqual([expect.stringContaining("without TLS")]);
+    expect(await answerOf(request("POST", { origin: `http://${host}` }).end(JOIN))).toEqual({ status: 403 });
+  expect(problems).toEqual([expect.stringContaining("another origin")]);
 });

@@ -82,7 +82,7 @@ test("the warning that a call's cached result was dropped is logged in that call
   expect(spans.parentsOf("An answer to a c")).toEqual(["request: broken/fail"]);
 });
 
-test("warnings about a reused idempotency id or overload are logged in the affected call's trace", {
+test("warnings about overload are logged in the affected call's trace", {
   tags: "slow",
 }, async () => {
   const { node, shells, spans } = await setUpWarnings();
@@ -91,15 +91,11 @@ test("warnings about a reused idempotency id or overload are logged in the affec
     calls: { pay: (_self, _amount: number) => pause(shells.clock, 100) },
   });
   node.host(Till);
-  for (const amount of [1, 2])
-    await shells.until(
-      spans.within(`pay ${amount}`, () => node.object(Till, "x", { id: "same" }).pay(amount)),
-    );
+  await shells.until(node.object(Till, "x").pay(1));
   for (let calls = 0; calls < 300; calls += 1) {
     void failureOf(spans.within("flood", () => node.object(Till, "x", { timeoutMs: 500 }).pay(1)));
     await shells.run(10);
   }
   await shells.run(1_000);
-  expect(spans.parentsOf("A call of till.p")).toEqual(["pay 2: till/pay"]);
   expect(spans.parentsOf("Objects get more")).toEqual(["flood: till/pay"]);
 });

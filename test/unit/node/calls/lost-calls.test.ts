@@ -191,10 +191,10 @@ test.each(["the call", "another call", "states.delete"])(
       if (by === "states.delete") await callee.states(Cart).delete("a");
       await cart.add();
       sim.reconnect(caller);
-      expect(await lost).toMatchObject({ outcome: "unknown" });
+      expect(await lost).toBeUndefined();
       expect([runs, await cart.add()]).toEqual([1, 2]);
       await order.checkout();
-      expect(runs).toBe(2);
+      expect(runs).toBe(1);
     }),
 );
 

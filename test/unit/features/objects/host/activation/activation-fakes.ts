@@ -47,6 +47,7 @@ export function scriptStore() {
     loads: { submit },
     saves: { submit, resume: vi.fn() },
     backoffMs: exponentialBackoff,
+    ifOwned: (request: unknown, send: (request: unknown) => unknown) => send(request),
   };
   /** Sends the oldest request if it is still wanted, and ends it with this result. */
   const reply = async (result: StoreResult<unknown> = SAVED, meanwhile?: () => void): Promise<void> => {

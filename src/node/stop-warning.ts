@@ -19,7 +19,7 @@ export function warnOfStop(
 ): void {
   const isCutOff = busy !== undefined && busy.length > 0;
   const warn = (details: object, loss: string, advice: string): void => {
-    if (isCutOff) logger.warn({ ...details, busy }, `${loss} ${DEADLINE}`);
+    if (isCutOff) logger.warn({ ...details, phase: "finish", busy }, `${loss} ${DEADLINE}`);
     else logger.warn(details, `${loss} ${advice}`);
   };
   const messages = counts.discarded.stopped;
@@ -27,7 +27,7 @@ export function warnOfStop(
     warn({ reason: "stopped", messages }, DROPPED, busy === undefined ? USE_DRAIN : NO_RECEIVER);
   else if (!isConfirmed)
     warn({}, UNCONFIRMED, "Await flushed() before stop(), or raise the deadlineMs of drain().");
-  else if (isCutOff) logger.warn({ busy }, DEADLINE);
+  else if (isCutOff) logger.warn({ phase: "finish", busy }, DEADLINE);
   // Rate-limited warnings understate a burst, and a stopped node has no `stats()`.
   const totals = Object.entries(counts.discarded).filter(([, count]) => count > 0);
   if (totals.some(([reason]) => reason !== "noReceiver" && reason !== "stopped"))

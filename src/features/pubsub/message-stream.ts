@@ -32,6 +32,29 @@ class UnreadBroadcast implements Broadcast {
   }
 }
 
+/** Knows whether a `for await` loop is at work on its messages, so that a drain can wait for that loop. */
+class MessageStream extends EventStream<unknown> {
+  #isLooped = false;
+  /** How many more messages a drain waits for. It is -1 when the loop has handled the last of them. */
+  #owed = Number.POSITIVE_INFINITY;
+
+  /** @param isAccepting false after the drain's `acceptMs`. Later messages are still read, but do not prolong the drain */
+  isBusy(isAccepting: boolean): boolean {
+    if (!isAccepting) this.#owed = Math.min(this.#owed, this.unreadCount);
+    return this.#isLooped && this.#owed >= 0 && !this.isAwaited;
+  }
+
+  override [Symbol.asyncIterator](): WatchIterator<unknown> {
+    this.#isLooped = true;
+    return this;
+  }
+
+  override next(): Promise<IteratorResult<unknown, undefined>> {
+    this.#owed -= 1;
+    return super.next();
+  }
+}
+
 const entries = new WeakMap<Delivery, QueuedEvent<Broadcast>>();
 
 function sharedEntry(topic: string, delivery: Delivery): QueuedEvent<Broadcast> {
@@ -44,13 +67,13 @@ function sharedEntry(topic: string, delivery: Delivery): QueuedEvent<Broadcast> 
 }
 
 /**
- * Implements `pubsub.messages`. Unread messages wait in a watch's queue and not in a mailbox, so they do not hold up a drain.
+ * Implements `pubsub.messages`. Unread messages wait in a watch's queue and not in a mailbox, so only a loop holds up a drain.
  *
  * @param subscribe its listener must get the `message` of the process's current delivery, unchanged
  * @param toValue returns what the stream yields, at each read. `topic` is from the listener's context
  */
 export function openMessageStream(
-  { discard, givenLimits, limits, watchQuota: { aborts, budget } }: NodeCore,
+  { discard, givenLimits, limits, processes, watchQuota: { aborts, budget }, work }: NodeCore,
   topic: string,
   signal: AbortSignal | undefined,
   subscribe: Subscribe,
@@ -76,17 +99,23 @@ export function openMessageStream(
       ? new LimitExceededError("watchQueue", limits.watchQueue, what)
       : budget.error(what);
   };
+  const loop = {
+    name: `loop over the topic ${quote(topic)}`,
+    isRunning: () => stream.isBusy(processes.acceptsRemote),
+  };
+  work.add(loop);
   const source = {
     snapshot: () => undefined,
     entryOf: (event: Broadcast) => sharedEntry(event.topic, process.current as Delivery),
     copy: (event: unknown) => toValue((event as Broadcast).message, (event as Broadcast).topic),
     onEnd(ended: EventStream<unknown>) {
       budget.longQueues.delete(ended);
+      work.delete(loop);
       unsubscribe();
     },
     onBehind,
   };
-  const stream: EventStream<unknown> = new EventStream<unknown>(source, maxUnread, aborts, signal, budget);
+  const stream: MessageStream = new MessageStream(source, maxUnread, aborts, signal, budget);
   filter.stream = stream;
   process.onEnd(() => stream.end());
   return stream;

@@ -39,6 +39,11 @@ export class Singletons {
   constructor(node: ClusterNode, parts: NodeParts, isNeededInDrain: () => boolean) {
     const { core, deadlines, messaging } = parts;
     this.#parts = parts;
+    core.work.add({
+      name: "singletons",
+      provider: "singletons",
+      isRunning: () => core.counts.singletons > 0,
+    });
     const directory = new SingletonDirectory(parts);
     messaging.senders.useJobs(directory);
     this.#context = {

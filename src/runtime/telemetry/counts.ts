@@ -108,7 +108,5 @@ export class Counts {
   singletonsRunning = 0;
   /** The size of the singletons' states that are on their way to the bus. */
   handoverBytes = 0;
-  /** The calls of `withLock` that wait or run. */
-  locks = 0;
   bugs = 0;
 }

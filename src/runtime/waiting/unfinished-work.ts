@@ -1,0 +1,57 @@
+import type { ProcessTable } from "../processes/process-table.ts";
+
+/** A log line names at most this many pieces of work. */
+const MAX_NAMES = 10;
+
+/** The features that stay in a drain for as long as work may need them. */
+type Provider = "objects" | "services" | "singletons";
+
+/** Code of the program that a drain lets finish. */
+export interface Work {
+  /** Names the work in the log. */
+  readonly name: string;
+  /** The feature whose new calls these are. It does not stay for them, or steady traffic would hold the drain. */
+  readonly provider?: Provider;
+  isRunning(): boolean;
+}
+
+/** The only list of a node's work. Each feature adds its own, and no limit of a drain depends on the kind. */
+export class UnfinishedWork {
+  readonly #processes: ProcessTable;
+  readonly #all = new Set<Work>();
+
+  constructor(processes: ProcessTable) {
+    this.#processes = processes;
+  }
+
+  add(work: Work): void {
+    this.#all.add(work);
+  }
+
+  delete(work: Work): void {
+    this.#all.delete(work);
+  }
+
+  /** @param asker leaves out that feature's own new calls */
+  isRunning(asker?: Provider): boolean {
+    const processes = this.#processes;
+    // Singletons' handlers run in processes too.
+    if (asker === "singletons" ? processes.hasBusyUserProcess : processes.hasBusyHandler) return true;
+    for (const work of this.#all)
+      if ((asker === undefined || work.provider !== asker) && work.isRunning()) return true;
+    return false;
+  }
+
+  /** Names the running work for the log, after the names in `others`. */
+  describe(others: readonly string[] = []): string[] {
+    const names = new Set(others);
+    for (const work of this.#all) if (work.isRunning()) names.add(work.name);
+    for (const process of this.#processes.all()) {
+      if (!process.belongsToUser && process.settings.isJob !== true) continue;
+      if (!process.idle) names.add(`${process.describe().callback} (${process.describe().subject})`);
+      if (process.isHandlingNotice) names.add(`onNotice (${process.describe().subject})`);
+    }
+    const more = names.size - MAX_NAMES;
+    return [...[...names].slice(0, MAX_NAMES), ...(more > 0 ? [`${more} more`] : [])];
+  }
+}

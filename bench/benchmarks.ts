@@ -1,5 +1,5 @@
 import { bridgeCalls } from "./benchmarks/bridge.ts";
-import { calls, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
+import { calls, hotFileObject, hotObject, objectCalls, objectStarts } from "./benchmarks/calls.ts";
 import { channelRows } from "./benchmarks/channels.ts";
 import { crowd, rowCrowds, textCrowd } from "./benchmarks/crowd.ts";
 import { death } from "./benchmarks/death.ts";
@@ -43,6 +43,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   calls,
   objectCalls,
   hotObject,
+  hotFileObject,
   objectStarts,
   ...serviceRows,
   ...streamRows,

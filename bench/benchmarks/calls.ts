@@ -1,11 +1,15 @@
 // Bottleneck: the caller's processor time, or in `object-starts` the node that starts the objects. With a large state, it is
 // decoding: each call gets its own copy, so that a failed call changes nothing.
-import { defineObject, memoryObjects, type ObjectStore, type Process } from "../../src/index.ts";
-import { redisObjects } from "../../src/redis.ts";
+import { mkdtempSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { defineObject, fileObjects, memoryObjects, type ObjectStore, type Process } from "../../src/index.ts";
 import { plainRequests } from "../baselines/plain-requests.ts";
 import type { Benchmark, Contestant, Part, Place, Round } from "../contest.ts";
 import { sendInLanes } from "../load/sending.ts";
 import { until } from "../measuring/arrivals.ts";
+import { redisStore } from "./redis-store.ts";
 
 /** Calls that are under way at once. */
 const IN_FLIGHT = 256;
@@ -94,7 +98,24 @@ export const hotObject: Benchmark = {
   ours: objects(
     "calls to one object of another node, which saves to one Redis server",
     ({ node }) => node.object(Counter, "hot").add(),
-    ({ redisUrls: [url = ""] }) => redisObjects(url, { mayLoseStates: true, namespace: "bench" }),
+    ({ redisUrls: [url = ""] }) => redisStore(url),
+  ),
+  references: [plainRequest],
+};
+
+export const hotFileObject: Benchmark = {
+  ...common,
+  name: "hot-file-object",
+  what: "calls that change one object on another node, each answered when it is saved in a file",
+  quickAlone: true,
+  ours: objects(
+    "calls to one object of another node, which saves to a temporary folder",
+    ({ node }) => node.object(Counter, "hot").add(),
+    ({ keep }) => {
+      const folder = mkdtempSync(join(tmpdir(), "rollcall-bench-"));
+      keep({ [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true, maxRetries: 3 }) });
+      return fileObjects(folder);
+    },
   ),
   references: [plainRequest],
 };

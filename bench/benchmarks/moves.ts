@@ -5,12 +5,12 @@ import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import type { ObjectHost } from "../../src/index.ts";
-import { redisObjects } from "../../src/redis.ts";
 import type { Benchmark, Contestant, Findings, Part, Place, Round } from "../contest.ts";
 import { sendInLanes } from "../load/sending.ts";
 import { until } from "../measuring/arrivals.ts";
 import { counterOf, startObjectNode, TTL_MS } from "../programs/object-host-setup.ts";
 import { percentile } from "../results/statistics.ts";
+import { redisStore } from "./redis-store.ts";
 
 const PROGRAM = fileURLToPath(new URL("../programs/object-host.js", import.meta.url));
 const CALLERS = 16;
@@ -30,7 +30,7 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
     async open({ index, url, redisUrls, keep }: Place): Promise<Part> {
       const setup = { url, redisUrls, cluster, strict };
       const node = keep(await startObjectNode(setup, `place-${index}`));
-      const store = redisObjects(redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" });
+      const store = redisStore(redisUrls[0] ?? "");
       const adder = ({ number }: Round): Add => {
         const Counter = counterOf(setup, number);
         return (item, id) =>

@@ -4,10 +4,10 @@
 // `LimitExceededError` or time out.
 import { setTimeout as sleep } from "node:timers/promises";
 import { defineObject, LimitExceededError, TimeoutError } from "../../src/index.ts";
-import { redisObjects } from "../../src/redis.ts";
 import type { Benchmark, Findings, Part, Place } from "../contest.ts";
 import { measureCapacity, runOpenLoop } from "../load/open-loop.ts";
 import { until } from "../measuring/arrivals.ts";
+import { redisStore } from "./redis-store.ts";
 
 /** What each call waits for, as for a query. */
 const WORK_MS = 4;
@@ -43,8 +43,7 @@ const Worker = defineObject("worker", {
 });
 
 async function openObject({ index, node, redisUrls: [url = ""] }: Place): Promise<Call> {
-  if (index === 1)
-    node.host(Worker, { store: redisObjects(url, { mayLoseStates: true, namespace: "bench" }) });
+  if (index === 1) node.host(Worker, { store: redisStore(url) });
   await until(() => node.groups.list().some((group) => group.startsWith("objects:")));
   // Benchmarks share the Redis server.
   return (timeoutMs) => node.object(Worker, node.cluster, { timeoutMs }).work();

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { WebSocket } from "ws";
 import { connect } from "../../src/channels-client.ts";
 import { type AnyObjectType, type ClusterNode, defineObject } from "../../src/index.ts";
-import { redisObjects } from "../../src/redis.ts";
+import { redisStore } from "../benchmarks/redis-store.ts";
 import type { Part, Place } from "../contest.ts";
 import { sendInLanes } from "../load/sending.ts";
 import { until } from "../measuring/arrivals.ts";
@@ -42,7 +42,7 @@ export async function recovery(place: Place, row: string, everyMs: number, crowd
   const [redisUrl = ""] = place.redisUrls;
   const requests = countRequests(node);
   const http = createServer();
-  const store = redisObjects(redisUrl, { mayLoseStates: true, namespace: "bench" });
+  const store = redisStore(redisUrl);
   const app = createRooms(node, row, store).attach(http);
   const port = await listen(http);
   keep({

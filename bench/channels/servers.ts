@@ -1,6 +1,6 @@
 import { createServer, type Server } from "node:http";
 import { WebSocketServer } from "ws";
-import { redisObjects } from "../../src/redis.ts";
+import { redisStore } from "../benchmarks/redis-store.ts";
 import type { Place } from "../contest.ts";
 import { createRooms, listen, type Message } from "./rooms.ts";
 
@@ -30,10 +30,7 @@ export async function openServer(kind: ServerKind, place: Place, row: string) {
 }
 
 async function rollcall(http: Server, place: Place, row: string, kind: ServerKind): Promise<RoomServer> {
-  const store =
-    kind === "history"
-      ? redisObjects(place.redisUrls[0] ?? "", { mayLoseStates: true, namespace: "bench" })
-      : undefined;
+  const store = kind === "history" ? redisStore(place.redisUrls[0] ?? "") : undefined;
   const app = createRooms(place.node, row, store).attach(http);
   return {
     broadcast: (message) => app.to(ROOM).broadcast("message", message),

@@ -2,7 +2,7 @@
 // the topic of a room whose history it owns.
 import { createServer } from "node:http";
 import { natsBus, startNode } from "../../src/index.ts";
-import { redisObjects } from "../../src/redis.ts";
+import { redisStore } from "../benchmarks/redis-store.ts";
 import { until } from "../measuring/arrivals.ts";
 import { createRooms, listen, messageOf } from "./rooms.ts";
 
@@ -11,11 +11,7 @@ process.once("disconnect", () => process.exit(1));
 const [row = "", servers = "", redisUrl = ""] = process.argv.slice(2);
 const node = await startNode({ cluster: `bench-${row}`, bus: natsBus({ servers }) });
 const http = createServer();
-const app = createRooms(
-  node,
-  row,
-  redisObjects(redisUrl, { mayLoseStates: true, namespace: "bench" }),
-).attach(http);
+const app = createRooms(node, row, redisStore(redisUrl)).attach(http);
 await until(() => node.groups.count(`objects:rollcall.history.${row}`) === 2);
 // Logs of earlier rounds may move here, so only a save proves which one this node owns.
 for (let attempt = 0; ; attempt += 1) {

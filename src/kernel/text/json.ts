@@ -18,12 +18,13 @@ const BACKSLASH = 0x5c;
 const NUMBER = /-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
 /** Shorter numbers without an exponent are always exact. */
 const MIN_INEXACT_CHARS = 16;
+/** The most digits that `toExponential` prints. */
+const MAX_DIGITS = 101;
 /** Scanning stops at this depth. Deeper JSON exceeds `MAX_DEPTH` in any envelope, so it is rejected as a value anyway. */
 const MAX_SCAN_DEPTH = 2 * MAX_DEPTH;
 
 /**
- * Parses external JSON, and rejects it if parsing would lose data. Decimal fractions are rounded to the nearest double, as
- * senders that use floats expect.
+ * Parses external JSON, and rejects it if parsing would lose data.
  *
  * @param root the name of the whole value in error messages; omit it if the top-level keys are descriptive enough
  * @throws SyntaxError if the text is not JSON; JsonLossError if data would be lost
@@ -127,14 +128,28 @@ function isDigit(character: string | undefined): boolean {
 }
 
 function whyInexact(literal: string): string | undefined {
-  const [digits = "", exponent] = literal.split(/e/i);
-  if (literal.length < MIN_INEXACT_CHARS && exponent === undefined) return undefined;
+  if (literal.length < MIN_INEXACT_CHARS && !/e/i.test(literal)) return undefined;
   const value = Number(literal);
+  if (String(value) === literal) return undefined;
+  const digits = significantDigits(literal);
   // The number overflows to infinity or underflows to zero.
-  if (!Number.isFinite(value) || (value === 0 && /[1-9]/.test(digits)))
+  if (!Number.isFinite(value) || (value === 0 && digits !== ""))
     return "is a number that does not fit into a 64-bit float. Send it as a string.";
-  // Integers are often ids, so they must round-trip exactly. Large integers that do are accepted, because JavaScript sends them.
-  if (/^-?\d+$/.test(literal) && String(value) !== literal)
-    return "is a number that loses digits as a 64-bit float. Send it as a string.";
-  return undefined;
+  // Integers are often ids, so JavaScript must print them as they were sent.
+  if (/[.e]/i.test(literal) && printsAs(value, digits)) return undefined;
+  return "is a number that loses digits as a 64-bit float. Send it as a string.";
+}
+
+/** True if a program can have printed the float with these digits: in its shortest form, or rounded as by `%.17g`. */
+function printsAs(value: number, digits: string): boolean {
+  if (digits === significantDigits(String(value))) return true;
+  if (digits.length >= MAX_DIGITS) return false;
+  // Languages round a tie in different directions, so this compares one more digit, and allows either.
+  const longer = significantDigits(value.toExponential(digits.length)).padEnd(digits.length + 1, "0");
+  return Math.abs(Number(BigInt(longer) - BigInt(`${digits}0`))) <= 5;
+}
+
+/** Returns "105" for `-0.01050e7`. */
+function significantDigits(literal: string): string {
+  return /[1-9](?:\d*[1-9])?/.exec(literal.replace(/\.|e.*/gi, ""))?.[0] ?? "";
 }

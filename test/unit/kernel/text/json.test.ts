@@ -17,6 +17,17 @@ describe("readJson", () => {
     );
   });
 
+  test("readJson accepts a float that is printed with any number of digits", () => {
+    const floats = fc.double({ min: -1e308, max: 1e308, noNaN: true });
+    fc.assert(
+      fc.property(floats, fc.integer({ min: 0, max: 40 }), (value, digits) => {
+        const text = value.toExponential(digits);
+        expect(readJson(text)).toBe(Number(text));
+      }),
+      { numRuns: 2_000 },
+    );
+  });
+
   test("readJson reads an integer exactly or refuses it", () => {
     fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 70n), max: 2n ** 70n }), (whole) => {
@@ -40,6 +51,13 @@ describe("readJson", () => {
       '{"a":[1,{"b cd":-1234567890123456789}]}',
       'a[1]["b cd"] is a number that loses digits',
     ],
+    ["an amount of 25 digits", '{"sum":12345678901234567890123.45}', "sum is a number that loses digits"],
+    ["an amount that would change by a cent", "90071992547409.93", "loses digits"],
+    ["a long fraction", "0.1234567890123456789", "loses digits"],
+    ["a fraction that would round up to 10", "9.99999999999999999", "loses digits"],
+    ["a fraction of 1,000 digits", `0.${"3".repeat(1_000)}`, "loses digits"],
+    ["a large integer with a fraction of zero", "9007199254740993.0", "loses digits"],
+    ["a large integer with an exponent", "9.007199254740993e15", "loses digits"],
     ["a number that is too large", "1e400", "The value is a number that does not fit into a 64-bit float"],
     ["a negative number that is too large", "[-1e400]", "[0] is a number that does not fit"],
     ["a number that would round to zero", "[0,1e-400]", "[1] is a number that does not fit"],
@@ -54,8 +72,14 @@ describe("readJson", () => {
   test.each([
     ["-0", -0],
     ["9007199254740992", 2 ** 53],
-    ["0.1234567890123456789", 0.12345678901234568],
-    ["12345678901234567.5", 12345678901234568],
+    ["0.10000000000000001", 0.1],
+    ["19.990000000000000000000000", 19.99],
+    ["0.1000000000000000055511151231257827021181583404541015625", 0.1],
+    ["2.9802322387695312e-08", 2 ** -25],
+    ["2.9802322387695313e-08", 2 ** -25],
+    ["5.684341886080802E-14", 2 ** -44],
+    ["9.9999999999999992e+22", 1e23],
+    ["4.9E-324", Number.MIN_VALUE],
     ["0e-999", 0],
     ['[{"a":1},{"a":{"a":1}}]', [{ a: 1 }, { a: { a: 1 } }]],
     ['{"\\\\":"\\",\\"id\\":12345678901234567890"}', { "\\": '","id":12345678901234567890' }],

@@ -69,6 +69,16 @@ export function ownMessage({ content }: Payload): unknown {
   return isShared(content) ? content : copyOf(content);
 }
 
+/** Returns a copy of the message in which nothing is frozen. */
+export function mutableMessage(payload: Payload): unknown {
+  const { content } = payload;
+  if (content instanceof Value) return content.mutableCopy();
+  if (typeof content !== "object" || content instanceof Uint8Array) return ownMessage(payload);
+  // It was accepted already, perhaps under the higher limit of another node.
+  const limit = { name: "messageBytes", bytes: Number.MAX_SAFE_INTEGER };
+  return Value.encode(content, limit, "message").mutableCopy();
+}
+
 function decoded(value: Value): Payload {
   return { content: value.forFanOut(), bytes: value.decodedBytes };
 }

@@ -1,6 +1,7 @@
 import { showValue } from "../../kernel/errors/describe-value.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { formatPath, showPath } from "../../kernel/validation/schema.ts";
+import { isPlainObject } from "../../kernel/validation/unknown-fields.ts";
 
 const PLAIN_JSON = "plain JSON: null, a boolean, a finite number, a string, an array or a plain object";
 /** Also ends the search in a value that contains itself. */
@@ -39,11 +40,4 @@ function findNonJson(part: unknown, depth: number): { part: unknown; keys: (stri
     if (found !== undefined) return found;
   }
   return undefined;
-}
-
-export function isPlainObject(value: unknown): value is Record<string, unknown> {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  // Not compared with `Object.prototype`, because test runners such as Jest have their own.
-  return prototype === null || Object.getPrototypeOf(prototype) === null;
 }

@@ -1,4 +1,5 @@
 import type { Server, Socket } from "node:net";
+import { addCount } from "../../kernel/collections/add-count.ts";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
 import { type Clock, waitAtMost } from "../../kernel/time/clock.ts";
 import { SubscriberIndex } from "../subscriber-index.ts";
@@ -118,7 +119,7 @@ export class Broker {
 
   rename(session: Session, name: string): void {
     this.#releaseName(session.name);
-    this.#names.set(name, (this.#names.get(name) ?? 0) + 1);
+    addCount(this.#names, name, 1);
   }
 
   /** Marks the client as having output to flush at the end of the turn. */
@@ -280,11 +281,7 @@ export class Broker {
 
   /** @returns true if this was the last connection with that client name */
   #releaseName(name: string): boolean {
-    const count = this.#names.get(name);
-    if (count === undefined) return false;
-    if (count > 1) this.#names.set(name, count - 1);
-    else this.#names.delete(name);
-    return count === 1;
+    return addCount(this.#names, name, -1) === 0;
   }
 
   #publishDisconnect(name: string): void {

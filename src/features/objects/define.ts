@@ -7,9 +7,9 @@ import {
   formatPath,
   type StandardSchema,
   showPath,
-  valueAtPath,
 } from "../../kernel/validation/schema.ts";
 import { checkText } from "../../kernel/validation/text.ts";
+import { valueAt } from "../../kernel/validation/unknown-fields.ts";
 import { checkFields, checkMethods } from "../methods/definition.ts";
 import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
 
@@ -77,7 +77,7 @@ export function checked<S, In, Value, Out, Rest extends unknown[] = [], First = 
     if (judgement === undefined || judgement.fits)
       return run(self, (judgement === undefined ? input : judgement.value) as Value, ...rest);
     const { expected, keys } = judgement;
-    const part = valueAtPath(input, keys);
+    const part = valueAt(input, keys);
     const path = `input${formatPath(keys)}`;
     const message = `input${showPath(keys)} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
     throw new InvalidArgumentError(path, part, expected, message);

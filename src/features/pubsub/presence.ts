@@ -1,5 +1,6 @@
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { compareText, type Pid } from "../../kernel/ids.ts";
+import { isPlainObject } from "../../kernel/validation/unknown-fields.ts";
 import { byName } from "./by-name.ts";
 
 /** The metadata of one presence, with a reference that identifies this version of it. Phoenix clients read the same fields. */
@@ -62,13 +63,6 @@ export function makeMeta(fields: object, ref: string, before: string | undefined
     phx_ref: ref,
     ...(before === undefined ? {} : { phx_ref_prev: before }),
   });
-}
-
-/** True for a plain object. Other objects, such as a Map or Date, have no own fields and would be stored as empty. */
-export function isPlainObject(value: unknown): value is object {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null;
 }
 
 type Entries = readonly PresenceEntry[];

@@ -1,3 +1,4 @@
+import { addCount } from "../../kernel/collections/add-count.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { Value } from "../../kernel/values/value.ts";
 import { isBuffer, isBytes, toLatin1 } from "../../kernel/values/value-bytes.ts";
@@ -38,9 +39,7 @@ export class ItemBuffer {
 
   /** Adds or removes a reader's position. */
   need(position: number, change: 1 | -1): void {
-    const readers = (this.#needed.get(position) ?? 0) + change;
-    if (readers === 0) this.#needed.delete(position);
-    else this.#needed.set(position, readers);
+    addCount(this.#needed, position, change);
   }
 
   /** Returns the bytes that the item counts. @throws InvalidArgumentError, LimitExceededError */

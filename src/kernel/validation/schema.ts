@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../errors/errors.ts";
 import { redact } from "../errors/redact.ts";
 import { syncResult } from "../user-code.ts";
 import { validateUntilIssues } from "./bounded-issues.ts";
-import { looseFields } from "./unknown-fields.ts";
+import { looseFields, valueAt } from "./unknown-fields.ts";
 
 /** A schema that implements Standard Schema version 1, as zod, valibot, arktype and others do. It must validate synchronously. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -103,15 +103,6 @@ export function showPath(keys: readonly PropertyKey[]): string {
   return formatPath(keys.map(showKey));
 }
 
-export function valueAtPath(message: unknown, keys: readonly PropertyKey[]): unknown {
-  let part = message;
-  for (const key of keys) {
-    if (typeof part !== "object" || part === null) return undefined;
-    part = (part as Readonly<Record<PropertyKey, unknown>>)[key];
-  }
-  return part;
-}
-
 function schemaLookup(messages: TopicSchemas): (topic: string) => StandardSchema | undefined {
   // Check this first, because some libraries' schemas are functions.
   if (isSchema(messages)) return () => messages;
@@ -187,7 +178,7 @@ export function readIssue(
     original,
     // On demand, because it searches the whole input.
     get expected() {
-      return redact(original, [valueAtPath(input, keys), ...valuesIn(issue)], input);
+      return redact(original, [valueAt(input, keys), ...valuesIn(issue)], input);
     },
   };
 }

@@ -9,11 +9,19 @@ export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null;
 }
 
+/** False for objects such as a Map or Date, whose content is not in their fields. */
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
+  if (!isRecord(value)) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  // Not compared with `Object.prototype`, because test runners such as Jest have their own.
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
+}
+
 export function hasMethod<K extends string>(value: unknown, name: K): value is { [P in K]: () => void } {
   return isRecord(value) && typeof value[name] === "function";
 }
 
 /** Returns the value at the path, or undefined if the path does not exist. */
 export function valueAt(root: unknown, path: readonly PropertyKey[]): unknown {
-  return path.reduce<unknown>((value, key) => (isRecord(value) ? value[String(key)] : undefined), root);
+  return path.reduce<unknown>((value, key) => (isRecord(value) ? Reflect.get(value, key) : undefined), root);
 }

@@ -1,7 +1,8 @@
 import type { Logger } from "../../../index.ts";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
-import { isPlainObject, toJson } from "../../web/plain-json.ts";
+import { isPlainObject } from "../../../kernel/validation/unknown-fields.ts";
+import { toJson } from "../../web/plain-json.ts";
 import type { RoomTraffic } from "../../web/room-traffic.ts";
 import type { ChannelDefinition } from "../definitions.ts";
 import { checkFrameSize } from "../protocol/wire.ts";

@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { refusalIn } from "../../../kernel/errors/refusal.ts";
 import type { Cancel } from "../../../kernel/time/clock.ts";
 import { isThenable, syncResult } from "../../../kernel/user-code.ts";
-import { isPlainObject } from "../../web/plain-json.ts";
+import { isPlainObject } from "../../../kernel/validation/unknown-fields.ts";
 import type { Topic } from "../broadcast/topics.ts";
 import type { Removal } from "../broadcast/user-channels.ts";
 import { monotonicMs, systemClock, withinConnectMs } from "../clock-and-random.ts";

@@ -1,5 +1,5 @@
 import type { Cancel } from "../../../kernel/time/clock.ts";
-import { isPlainObject } from "../../web/plain-json.ts";
+import { isPlainObject } from "../../../kernel/validation/unknown-fields.ts";
 import { monotonicMs, systemClock } from "../clock-and-random.ts";
 import type { ClientMessage } from "../protocol/messages.ts";
 

@@ -8,8 +8,8 @@ interface Endpoint<
   M extends Method,
   P extends string,
   R extends object,
-  S extends number,
-  B extends z.ZodType,
+  S extends number = number,
+  B extends z.ZodType = z.ZodType,
 > {
   readonly method: M;
   readonly path: P;
@@ -50,21 +50,15 @@ export function rawEndpoint<
   const P extends string,
   R extends object,
   const S extends number,
-  B extends z.ZodType,
->(spec: Endpoint<M, P, R, S, B>) {
+>(spec: Endpoint<M, P, R, S>) {
   return createRoute({
     ...baseRoute(spec),
     responses: responsesOf(spec) as { [status in S]: { description: string } },
   });
 }
 
-function baseRoute<
-  M extends Method,
-  P extends string,
-  R extends object,
-  S extends number,
-  B extends z.ZodType,
->({ description, method, operationId, path, request, summary, tag }: Endpoint<M, P, R, S, B>) {
+function baseRoute<M extends Method, P extends string, R extends object>(route: Endpoint<M, P, R>) {
+  const { description, method, operationId, path, request, summary, tag } = route;
   const spec = description === undefined ? {} : { description };
   const needs = requiredScope(method.toUpperCase(), path);
   return {
@@ -99,17 +93,7 @@ function capitalize(word: string): string {
   return word.slice(0, 1).toUpperCase() + word.slice(1);
 }
 
-function responsesOf({
-  body,
-  media,
-  returns,
-  status,
-}: {
-  readonly body: z.ZodType;
-  readonly media?: string;
-  readonly returns: string;
-  readonly status: number;
-}): unknown {
+function responsesOf({ body, media, returns, status }: Endpoint<Method, string, object>): unknown {
   return {
     [status]: { description: returns, content: { [media ?? "application/json"]: { schema: body } } },
     default: {

@@ -1,5 +1,6 @@
 import { InvalidArgumentError } from "../../../../kernel/errors/errors.ts";
-import { createValidator, formatPath, showPath, valueAtPath } from "../../../../kernel/validation/schema.ts";
+import { createValidator, formatPath, showPath } from "../../../../kernel/validation/schema.ts";
+import { valueAt } from "../../../../kernel/validation/unknown-fields.ts";
 import { Value } from "../../../../kernel/values/value.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
@@ -103,5 +104,5 @@ function parse({ schema }: AnyDefinition, state: Value): unknown {
   const { expected, keys } = judgement;
   const path = `state${formatPath(keys)}`;
   const message = `The state of the object does not fit its schema: state${showPath(keys)}: ${expected}`;
-  throw new InvalidArgumentError(path, valueAtPath(state.get(), keys), expected, message);
+  throw new InvalidArgumentError(path, valueAt(state.get(), keys), expected, message);
 }

@@ -93,8 +93,9 @@ export class StoreClient {
     read: (reply: unknown) => T,
     isWanted: () => boolean,
     timeouts = 0,
+    limitMs = readTimeoutMs(timeouts),
   ) {
-    const timeoutMs = (): number => readTimeoutMs(timeouts);
+    const timeoutMs = (): number => limitMs;
     const send = (request: StoreRequest): unknown => this.ifOwned(request, ask);
     return this.searches.submit({ isRetry: timeouts > 0, isWanted, bytes: () => 0, timeoutMs, send, read });
   }

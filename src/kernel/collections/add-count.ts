@@ -1,0 +1,7 @@
+/** Changes a count, and returns the new one. The map has only positive counts, so that its keys are those in use. */
+export function addCount<K>(counts: Map<K, number>, key: K, change: number): number {
+  const count = (counts.get(key) ?? 0) + change;
+  if (count > 0) counts.set(key, count);
+  else counts.delete(key);
+  return count;
+}

@@ -80,6 +80,9 @@ export const FOLLOWS_ROUTING = Symbol.for("rollcall.followsRouting");
 /** A spawn option for a process of Rollcall's own that needs a public pid. `inspect()` does not count it. */
 export const HELPER = Symbol.for("rollcall.helper");
 
+/** An option of `strictNames.register` with `wait`: the waiter's place in the queue, lowest first, in place of the last one. */
+export const TICKET = Symbol.for("rollcall.ticket");
+
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
 }

@@ -34,6 +34,8 @@ import type { Singleton, SingletonRole, SingletonStopReason, Started } from "./t
 
 /** At startup, each node delays its request by this much per rank, so that the top-ranked node gets the name, not the earliest. */
 const RANK_DELAY_MS = 50;
+/** Rendezvous weights are below this. Fencing tokens, which count microseconds since 1970, are far above it. */
+const WEIGHT_LIMIT = 2 ** 32;
 
 const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
@@ -296,6 +298,7 @@ export class Candidate<T> implements Singleton {
         name: this.#name,
         strict: this.#strict,
         process,
+        ticket: this.#ticket(),
         leaving: this.#leaving.signal,
         stopping: stopping.signal,
       });
@@ -467,8 +470,22 @@ export class Candidate<T> implements Singleton {
 
   /** Returns how many nodes rank ahead of this one. The ranking differs per name, which spreads singletons over the nodes. */
   #rank(): number {
-    const weightOf = (pid: Pid): number => rendezvousWeight(hashText(this.#name), hashText(nodeOfPid(pid)));
-    const own = weightOf(this.#member.pid);
-    return this.#others().filter(({ pid }) => weightOf(pid) > own).length;
+    const own = this.#weightOf(this.#member.pid);
+    return this.#others().filter(({ pid }) => this.#weightOf(pid) > own).length;
+  }
+
+  /**
+   * Strict standbys queue by rank. In the order of arrival, a rolling deploy would always move the job to the next node to drain.
+   * Former holders come last, in the order of their runs, so that nodes on which the job fails cannot keep it from the others.
+   */
+  #ticket(): number {
+    const { family, token } = this.#status;
+    // A family's planner has already chosen the successor.
+    if (family !== undefined) return 0;
+    return token ?? WEIGHT_LIMIT - this.#weightOf(this.#member.pid);
+  }
+
+  #weightOf(candidate: Pid): number {
+    return rendezvousWeight(hashText(this.#name), hashText(nodeOfPid(candidate)));
   }
 }

@@ -6,7 +6,7 @@ import { OVERLOAD } from "../limits.ts";
 export interface LocalWaiter {
   readonly name: string;
   readonly claim: number;
-  /** 0 until a server has given it one. Only `LocalWaiters` writes it. */
+  /** 0 until a server has given it one, unless it has brought its own. Only `LocalWaiters` changes it. */
   ticket: number;
   readonly timeoutMs: number;
   readonly isGranted: boolean;
@@ -64,7 +64,7 @@ export class LocalWaiters {
     return this.#byName.get(name)?.[0];
   }
 
-  /** Adds a new waiter, which has no ticket and the highest claim. */
+  /** Adds a new waiter, which has the highest claim. */
   add(waiter: LocalWaiter): void {
     const overload = this.#overloads.get(waiter.name);
     if (overload === undefined || waiter.timeoutMs >= overload.patientMs) this.#insert(waiter);

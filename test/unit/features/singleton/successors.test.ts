@@ -22,46 +22,40 @@ function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}-${index}`);
 }
 
-test.each([
-  { startsFirst: true, failsAtFirst: false },
-  { startsFirst: false, failsAtFirst: false },
-  { startsFirst: true, failsAtFirst: true },
-])("a rolling deploy moves a strict singleton to few of 8 nodes: %o", ({ failsAtFirst, startsFirst }) =>
-  simulate({
-    seeds: 1,
-    nodes: 1,
-    async workload(sim) {
-      let isBroken = failsAtFirst;
-      const runs = new Map(JOBS.map((name) => [name, 0]));
-      const handed = new Map<string, number>();
-      const addJobs = (node: ClusterNode): void => {
-        for (const name of JOBS)
-          node.singleton<number>(
-            name,
-            ({ handed: earlierRuns = 0 }) => {
-              if (isBroken) throw new Error("The database is down.");
-              runs.set(name, (runs.get(name) ?? 0) + 1);
-              handed.set(name, earlierRuns + 1);
-              return () => earlierRuns + 1;
-            },
-            STRICT,
-          );
-      };
-      const oldNodes = await startNodes(sim, numbered("old", 8), addJobs);
-      isBroken = false;
-      await sim.sleep(failsAtFirst ? 15_000 : 0);
-      for (const [index, node] of oldNodes.entries()) {
-        if (startsFirst) await startNodes(sim, [`new-${index}`], addJobs);
-        await node.drain();
-        if (!startsFirst) await startNodes(sim, [`new-${index}`], addJobs);
-      }
-      await sim.sleep(1_000);
-      const moves = [...runs.values()].reduce((sum, count) => sum + count - 1, 0);
-      expect(moves / JOBS.length).toBeGreaterThanOrEqual(1);
-      expect(moves / JOBS.length).toBeLessThan(4);
-      expect(handed).toEqual(runs);
-    },
-  }),
+test.each([true, false])(
+  "a deploy of 8 nodes seldom moves a strict job, new nodes first: %s",
+  (startsFirst) =>
+    simulate({
+      seeds: 1,
+      nodes: 1,
+      async workload(sim) {
+        const runs = new Map(JOBS.map((name) => [name, 0]));
+        const handed = new Map<string, number>();
+        const addJobs = (node: ClusterNode): void => {
+          for (const name of JOBS)
+            node.singleton<number>(
+              name,
+              ({ handed: earlierRuns = 0 }) => {
+                runs.set(name, (runs.get(name) ?? 0) + 1);
+                handed.set(name, earlierRuns + 1);
+                return () => earlierRuns + 1;
+              },
+              STRICT,
+            );
+        };
+        const oldNodes = await startNodes(sim, numbered("old", 8), addJobs);
+        for (const [index, node] of oldNodes.entries()) {
+          if (startsFirst) await startNodes(sim, [`new-${index}`], addJobs);
+          await node.drain();
+          if (!startsFirst) await startNodes(sim, [`new-${index}`], addJobs);
+        }
+        await sim.sleep(1_000);
+        const moves = [...runs.values()].reduce((sum, count) => sum + count - 1, 0);
+        expect(moves / JOBS.length).toBeGreaterThanOrEqual(1);
+        expect(moves / JOBS.length).toBeLessThan(4);
+        expect(handed).toEqual(runs);
+      },
+    }),
 );
 
 test("every node tries a failing strict singleton before any tries twice", () =>

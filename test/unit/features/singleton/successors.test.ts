@@ -24,8 +24,8 @@ function numbered(prefix: string, count: number): string[] {
 
 test.each([true, false])(
   "a deploy of 8 nodes seldom moves a strict job, new nodes first: %s",
-  (startsFirst) =>
-    simulate({
+  async (startsFirst) => {
+    await simulate({
       seeds: 1,
       nodes: 1,
       async workload(sim) {
@@ -55,11 +55,12 @@ test.each([true, false])(
         expect(moves / JOBS.length).toBeLessThan(4);
         expect(handed).toEqual(runs);
       },
-    }),
+    });
+  },
 );
 
-test("every node tries a failing strict singleton before any tries twice", () =>
-  simulate({
+test("every node tries a failing strict singleton before any tries twice", async () => {
+  await simulate({
     seeds: 2,
     nodes: 1,
     async workload(sim) {
@@ -77,10 +78,11 @@ test("every node tries a failing strict singleton before any tries twice", () =>
       expect(new Set(tries.slice(0, 5)).size).toBe(5);
       expect(tries.slice(5, 10)).toEqual(tries.slice(0, 5));
     },
-  }));
+  });
+});
 
-test.each(["kill", "pause"] as const)("a strict singleton passes over standbys after a %s", (fault) =>
-  simulate({
+test.each(["kill", "pause"] as const)("a strict singleton passes over standbys after a %s", async (fault) => {
+  await simulate({
     seeds: 3,
     nodes: 1,
     async workload(sim) {
@@ -95,5 +97,5 @@ test.each(["kill", "pause"] as const)("a strict singleton passes over standbys a
       await sim.sleep(2_500);
       expect(ranOn.map(({ id }) => id)).toEqual([holder?.id, survivor.id]);
     },
-  }),
-);
+  });
+});

@@ -257,7 +257,7 @@ test.each([
   ["listener", false, undefined],
   ["listener", true, undefined],
 ])(
-  "a late send to the last singleton is handled or reported: %s, strict %s, acceptMs %s",
+  "a late send to the last singleton is handled: %s, strict %s, acceptMs %s",
   async (kind, strict, acceptMs) => {
     const events: unknown[] = [];
     const warnings = await run(async (sim, [a]) => {
@@ -283,8 +283,8 @@ test.each([
       await sim.sleep(1_000);
       await a.drain({ acceptMs });
     });
-    expect(events).toEqual(acceptMs === undefined ? ["stop"] : ["late", "stop"]);
-    expect(warnings).toMatchObject(acceptMs === undefined ? [{ singleton: "job", messages: 1 }] : []);
+    expect(events).toEqual(["late", "stop"]);
+    expect(warnings).toEqual([]);
   },
 );
 

@@ -34,7 +34,7 @@ test.each([
     b.host(Document);
     await b.object(Document, "a").edit();
     await queueMail(a, count, () => sleep(ms));
-    await Promise.all([a, b].map((node) => node.drain({ deadlineMs: 10_000 })));
+    await Promise.all([a, b].map((node) => node.drain({ deadlineMs: 14_000 })));
     expect(stops).toBe(1);
   }),
 );

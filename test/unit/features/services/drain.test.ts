@@ -198,7 +198,9 @@ test("a steady stream of one-way messages does not delay draining the only insta
 });
 
 test("a service call's timeout error says so if the only node that serves the service is draining", async () => {
-  const { cluster, node } = await withWorker(async () => undefined);
+  const cluster = new ServiceCluster("last node");
+  const node = await cluster.start("a");
+  node.serve(Echo);
   await cluster.start("b");
   const heal = cluster.network.deafen("b", "a");
   const drained = node.drain();

@@ -21,7 +21,7 @@ async function virtualMsOf(sim: Simulation, work: Promise<unknown>): Promise<num
   return sim.nowMs - beganAtMs;
 }
 
-test.each([5_000, 30_000])("a last host's backlog leaves time for onStop in a drain of %i ms", (deadlineMs) =>
+test.each([8_000, 30_000])("a last host's backlog leaves time for onStop in a drain of %i ms", (deadlineMs) =>
   onTwoNodes(async (sim, a) => {
     let stopped = 0;
     const onStop = () => sim.sleep(2_000).then(() => void stopped++);

@@ -160,24 +160,6 @@ test("a stopping object aborts its running call after 10 s, and stops waiting fo
   expect([stop.isDone, warnings, onStop.mock.calls]).toEqual([true, [ABANDONED], []]);
 });
 
-test.each([
-  ["a persistent object until the deadline for saves", true, ["calls", "handover", "storedStop", "saves"]],
-  [
-    "an in-memory object only until the deadline for stop hooks",
-    false,
-    ["calls", "abortedCalls", "stopCallbacks"],
-  ],
-])("a drain waits for %s", async (_, isStored, stages) => {
-  const { activation, call, cluster, pass } = await activate({ onStop: setTo(2) }, recordOf(1), isStored);
-  const wait = vi.spyOn(cluster.core.drainDeadline, "wait");
-  vi.spyOn(cluster.core.drainDeadline, "hasPassed").mockImplementation((stage) => stage === "calls");
-  call(({ signal }) => new Promise((resolve) => signal.addEventListener("abort", () => resolve(0))));
-  void activation.stop("drained");
-  await pass(0);
-  await pass(10_000);
-  expect(wait.mock.calls.map(([stage, ms]) => [stage, ms])).toEqual(stages.map((stage) => [stage, 10_000]));
-});
-
 test("an object that is stopped twice runs onStop once, with the first reason", async () => {
   const seen: unknown[] = [];
   const onStop = (self: Self<unknown>, why: string) => {

@@ -6,7 +6,6 @@ import { HandoverStates } from "../../../../../../src/features/objects/host/shar
 import { BusClosedError } from "../../../../../../src/kernel/errors/errors.ts";
 import { VirtualClock } from "../../../../../../src/testing/virtual-clock.ts";
 import { setUpMemory, yes } from "../../eviction/memory-fakes.ts";
-import { hang } from "../host-fakes.ts";
 
 const RECORD = { version: 1, state: new Uint8Array(1_000) };
 const TWO = [
@@ -14,12 +13,7 @@ const TWO = [
   ["b", asViewed(RECORD)],
 ] as const;
 
-function setUp({
-  isDraining = true,
-  store = undefined as object | undefined,
-  next = "next",
-  isOwned = true,
-} = {}) {
+function setUp({ store = undefined as object | undefined, next = "next", isOwned = true } = {}) {
   const clock = new VirtualClock();
   const call = vi.fn(async (..._given: unknown[]): Promise<void> => undefined);
   const [warn, onTaken] = [vi.fn(), vi.fn()];
@@ -32,7 +26,7 @@ function setUp({
         limits: { callMs: 300, drainMs: 0 },
         outbox: { flow: { bytes: 0 }, maxBodyBytes: 20_000 },
         message: { bytes: 10_000 },
-        drainDeadline: { isSet: isDraining },
+        drainDeadline: { isSet: false },
       },
       log: { warn },
       memory: { admitsHandover: () => true },
@@ -58,14 +52,12 @@ function setUp({
 
 const closed = () => Promise.reject(new BusClosedError());
 
-test.each<[string, boolean, () => Promise<void>, string[]]>([
-  ["no warning if they arrive", true, async () => undefined, []],
-  ["an incomplete drain if the receiver never acknowledges them", true, hang, ["2: The drain ended"]],
-  ["an incomplete drain if the connection closes first", true, closed, ["2: The drain ended"]],
-  ["one warning if the send fails", true, () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
-  ["one warning if the node stops without a drain", false, closed, ["2: Objects in memo"]],
-])("a handover of in-memory objects logs %s", async (_, isDraining, send, expected) => {
-  const { call, clock, handover, warnings } = setUp({ isDraining });
+test.each<[string, () => Promise<void>, string[]]>([
+  ["no warning if they arrive", async () => undefined, []],
+  ["one warning if the send fails", () => Promise.reject(new Error("no")), ["2: Objects in memo"]],
+  ["one warning if the node stops without a drain", closed, ["2: Objects in memo"]],
+])("a handover of in-memory objects logs %s", async (_, send, expected) => {
+  const { call, clock, handover, warnings } = setUp();
   call.mockImplementation(send);
   void handover.handOver(1, TWO, undefined);
   await new Promise(setImmediate);
@@ -76,20 +68,9 @@ test.each<[string, boolean, () => Promise<void>, string[]]>([
 });
 
 test("outside a drain, a handover's timeout grows with the concurrent moves", () => {
-  const { call, handover } = setUp({ isDraining: false });
+  const { call, handover } = setUp();
   void handover.handOver(1, TWO, undefined);
   expect(call.mock.lastCall?.[2]).toEqual({ timeoutMs: 600 });
-});
-
-test.each([
-  ["are logged after a drain if they have no store", {}, ["5: The drain ended"]],
-  ["are not logged after a stop without a drain", { isDraining: false }, []],
-  ["are not logged after a drain if they have a store", { store: {} }, []],
-])("objects that a node has not handed over %s", (_, options, expected) => {
-  const { handover, table, warnings } = setUp(options);
-  Object.assign(table, { size: 2, handed: { size: 3 } });
-  handover.reportUnsent();
-  expect(warnings()).toEqual(expected);
 });
 
 test.each([

@@ -133,8 +133,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/drain.ts",
-        find: "pendingNotices.size === 0 && processes.idle",
-        replace: "pendingNotices.size === 0 || processes.idle",
+        find: "this.#pendingNotices.size > 0 || !processes.idle || work.isRunning()",
+        replace: "this.#pendingNotices.size > 0 && !processes.idle",
       },
     ],
     detectedBy: ["a draining node waits for its processes", "a draining node answers pending calls"],

@@ -69,31 +69,33 @@ test("a host at maxObjects refuses a call although another host has room", () =>
     expect([a, b].map((node) => node.stats().objects.active)).toEqual([1, 19 - errors.length]);
   }));
 
-test.each([false, true])("a move aborts a long onAlarm after 10 s, and repeats it (strict: %s)", (strict) =>
-  onThreeNodes(async ([a, b], sim) => {
-    const runs: { pid: string; signal: AbortSignal }[] = [];
-    const Job = defineObject("job", {
-      strict,
-      state: () => 0,
-      calls: { start: (self) => self.alarm(0) },
-      async onAlarm({ pid, signal }) {
-        runs.push({ pid, signal });
-        await sim.eventually(() => signal.aborted || runs.length > 1);
-        signal.throwIfAborted();
-      },
-    });
-    a.host(Job, { store: sim.objects });
-    await a.object(Job, "report", { timeoutMs: 30_000 }).start();
-    await sim.eventually(() => runs.length === 1);
-    b.host(Job, { store: sim.objects });
-    await b.settled();
-    const drained = a.drain();
-    await sim.sleep(9_500);
-    expect(runs.map(({ signal }) => signal.aborted)).toEqual([false]);
-    await sim.sleep(1_000);
-    expect(runs[0]?.signal.aborted).toBe(true);
-    await drained;
-    await sim.eventually(() => runs.length === 2);
-    expect(runs.map(({ pid }) => pid.split("/")[0])).toEqual([a.id, b.id]);
-  }),
+test.each([false, true])(
+  "a drain aborts a long onAlarm at its reserve, and repeats it (strict: %s)",
+  (strict) =>
+    onThreeNodes(async ([a, b], sim) => {
+      const runs: { pid: string; signal: AbortSignal }[] = [];
+      const Job = defineObject("job", {
+        strict,
+        state: () => 0,
+        calls: { start: (self) => self.alarm(0) },
+        async onAlarm({ pid, signal }) {
+          runs.push({ pid, signal });
+          await sim.eventually(() => signal.aborted || runs.length > 1);
+          signal.throwIfAborted();
+        },
+      });
+      a.host(Job, { store: sim.objects });
+      await a.object(Job, "report", { timeoutMs: 30_000 }).start();
+      await sim.eventually(() => runs.length === 1);
+      b.host(Job, { store: sim.objects });
+      await b.settled();
+      const drained = a.drain({ deadlineMs: 20_000 });
+      await sim.sleep(17_500);
+      expect(runs.map(({ signal }) => signal.aborted)).toEqual([false]);
+      await sim.sleep(1_000);
+      expect(runs[0]?.signal.aborted).toBe(true);
+      await drained;
+      await sim.eventually(() => runs.length === 2);
+      expect(runs.map(({ pid }) => pid.split("/")[0])).toEqual([a.id, b.id]);
+    }),
 );

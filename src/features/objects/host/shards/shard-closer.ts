@@ -25,6 +25,8 @@ interface Closing {
   gate: Gate;
   /** False if another node already owns the shard. */
   isVoluntary: boolean;
+  /** Set while the move waits for methods, and the shard is served as if it stayed. Ends that wait. */
+  resume?: (() => void) | undefined;
 }
 
 export interface ShardCloserHost {
@@ -36,6 +38,8 @@ export interface ShardCloserHost {
   readonly awaitsStore: boolean;
   /** True while this host, as one of the type's last, stops the objects of all its shards. */
   readonly isStoppingAll: boolean;
+  /** How long a move may still wait for a running method, if that is more than `FINISH_MS`. Infinite in a move for balance. */
+  readonly moveWaitMs: number;
   /** Tells the other nodes to send the shard's calls elsewhere. */
   onWithdrawn(): void;
 }
@@ -53,7 +57,8 @@ export class ShardCloser {
   }
 
   isClosing(shard: number): boolean {
-    return this.#host.isStoppingAll || this.#closing.has(shard);
+    const closing = this.#closing.get(shard);
+    return this.#host.isStoppingAll || (closing !== undefined && closing.resume === undefined);
   }
 
   isWithdrawn(shard: number): boolean {
@@ -96,8 +101,14 @@ export class ShardCloser {
     const closing = this.#closing.get(shard);
     if (closing === undefined) return;
     closing.isVoluntary = false;
+    closing.resume?.();
     if (closing.gate === "open") closing.gate = "nested";
     this.#host.table.refuseQueued(shard);
+  }
+
+  /** Called when the host may have begun to leave, or become unable to serve. */
+  checkWaits(): void {
+    if (this.#host.moveWaitMs !== Infinity) for (const closing of this.#closing.values()) closing.resume?.();
   }
 
   /** Called when this node has released the shard's name. */
@@ -109,23 +120,51 @@ export class ShardCloser {
   async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandoverRecords> {
     const closing: Closing = { gate: "nested", isVoluntary };
     this.#closing.set(shard, closing);
-    await this.#windDown(shard, closing, why);
+    await this.#windDown(shard, closing, why, 0);
+    for (let tries = 1; this.#waitMs(closing, this.#host.table.slotsOf(shard)) === Infinity; tries += 1) {
+      await this.#serveDuringMethods(shard, closing);
+      await this.#windDown(shard, closing, why, tries);
+    }
     closing.gate = "withdrawn";
     this.#host.onWithdrawn();
     return this.#host.table.close(shard, why);
   }
 
+  #waitMs({ isVoluntary }: Closing, slots: readonly Slot[]): number {
+    return isVoluntary && slots.some(runsMethod) ? this.#host.moveWaitMs : 0;
+  }
+
+  /** Serves the shard until the methods that run now have ended. Closes the gate before a queued call can follow the last one. */
+  #serveDuringMethods(shard: number, closing: Closing): Promise<void> {
+    const running = new Set(this.#host.table.slotsOf(shard).filter(runsMethod));
+    return new Promise((resolve) => {
+      closing.gate = "open";
+      closing.resume = () => {
+        closing.resume = undefined;
+        closing.gate = "own";
+        this.#host.table.refuseQueued(shard);
+        resolve();
+      };
+      for (const slot of running) {
+        const onEnded = () => running.delete(slot) && running.size === 0 && closing.resume?.();
+        if (slot instanceof Activation) slot.afterTurn = onEnded;
+        else void slot.completion.then(onEnded);
+      }
+      this.#host.table.resumeAlarms(shard);
+    });
+  }
+
   /**
-   * Resolves when the shard's remaining objects can be stopped at once, or time has run out. In each round:
+   * Resolves when the shard's remaining objects can be stopped at once, the move must wait, or time has run out. In each round:
    *
    * 1. Gate `nested`: wait briefly for running calls and saves. They may need other objects to finish. If other objects keep the
    *    shard busy for longer, gate `own`: their calls wait for the next owner.
    * 2. If some are slow, gate `open`: stop only those, serve the others, and begin again.
    * 3. Otherwise, gate `onStop`: stop all objects. Those that an `onStop` calls start again, for the next round.
    */
-  async #windDown(shard: number, closing: Closing, why: StopReason): Promise<void> {
+  async #windDown(shard: number, closing: Closing, why: StopReason, tries: number): Promise<void> {
     const { cluster, hasOnStop, table } = this.#host;
-    const serveUntilMs = this.#nowMs + SERVE_MS;
+    let serveUntilMs = this.#nowMs + SERVE_MS;
     const nestedUntilMs = this.#nowMs + PAUSE_MS.first;
     let giveUpAtMs = this.#nowMs + FINISH_MS;
     let pauses = 0;
@@ -144,6 +183,7 @@ export class ShardCloser {
       const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
       if (closing.gate === "own") setGate("nested");
+      const beganAtMs = this.#nowMs;
       let left = slow.length;
       // Close the gate before calls queued on the last slow object can restart it here.
       const onStopped = (): void => {
@@ -154,15 +194,20 @@ export class ShardCloser {
       const stopped = slow.map((slot) => table.stop(slot, why, finishMs, onStopped));
       await cluster.core.drainDeadline.wait("calls", MAX_TIMER_MS, Promise.all(stopped));
       if (serves) giveUpAtMs = this.#nowMs + FINISH_MS;
+      // Keep serving, because calls would time out while a closed shard waited for another method as long as this one.
+      if (this.#host.moveWaitMs > 0 && this.#nowMs - beganAtMs > FINISH_MS)
+        serveUntilMs = this.#nowMs + SERVE_MS;
     };
-    setGate("nested");
-    while (this.#nowMs < giveUpAtMs && !cluster.core.drainDeadline.hasPassed("calls")) {
-      const pauseMs = exponentialBackoff(PAUSE_MS, pauses);
+    table.refuseQueued(shard);
+    while (!cluster.core.drainDeadline.hasPassed("calls")) {
+      if (this.#nowMs >= giveUpAtMs && this.#waitMs(closing, table.slotsOf(shard)) <= 0) return;
+      const pauseMs = exponentialBackoff(PAUSE_MS, tries + pauses);
       const busy = table.slotsOf(shard).filter((slot) => !slot.isSettled);
       const slow = await this.#unfinishedAfter(busy, pauseMs, (slot) => slot.settled());
+      if (this.#waitMs(closing, slow) === Infinity) return;
       if (slow.length > 0) {
         pauses += 1;
-        await waitFor(slow, FINISH_MS - pauseMs);
+        await waitFor(slow, Math.max(FINISH_MS - pauseMs, closing.isVoluntary ? this.#host.moveWaitMs : 0));
         continue;
       }
       const slots = table.slotsOf(shard);
@@ -199,6 +244,11 @@ export class ShardCloser {
   get #nowMs(): number {
     return monotonicNow(this.#host.cluster.core.clock);
   }
+}
+
+/** An object that is already stopping has a time limit. */
+function runsMethod(slot: Slot): boolean {
+  return slot.isRunningHook && !(slot instanceof Activation && slot.isEnding);
 }
 
 /** An object that has restarted for its calls does not count. If they went back, they would wait for one more `onStop`. */

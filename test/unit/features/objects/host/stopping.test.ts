@@ -62,7 +62,7 @@ test("a call that ignores its abort signal cannot block its object's move to ano
   const beganMs = shells.clock.now().monotonicMs;
   const left = a.drain();
   expect(await shells.until(b.object(Deaf, "x", { timeoutMs: 60_000 }).add())).toBe(1);
-  expect(shells.clock.now().monotonicMs - beganMs).toBeLessThan(13_000);
+  expect(shells.clock.now().monotonicMs - beganMs).toBeLessThan(30_000);
   expect(await shells.until(ignored)).toMatchObject({ outcome: "unknown" });
   await shells.until(left);
   await shells.run(60_000);
@@ -70,18 +70,18 @@ test("a call that ignores its abort signal cannot block its object's move to ano
   expect(await shells.until(b.object(Deaf, "x").add())).toBe(2);
 });
 
-test("a hundred hanging calls in different shards delay a drain no longer than one does", async () => {
+test("a hundred hanging calls in different shards delay close() no longer than one does", async () => {
   const { nodes, shells, store } = await startCluster("many hang", "a", "b");
   const [a, b] = nodes;
   const Hung = defineObject("hung", { state: () => 0, calls: { wait: never, go: () => true } });
-  a.host(Hung, { store });
+  const leaving = a.host(Hung, { store });
   const keys = Array.from({ length: 100 }, (_, index) => `key ${index}`);
   const hung = keys.map((key) => failureOf(b.object(Hung, key, { timeoutMs: 90_000 }).wait()));
   await shells.run(1_000);
   const host = b.host(Hung, { store });
   await shells.run(1_000);
   const beganMs = shells.clock.now().monotonicMs;
-  await shells.until(a.drain({ deadlineMs: 100_000 }));
+  await shells.until(leaving.close());
   expect(shells.clock.now().monotonicMs - beganMs).toBeLessThan(20_000);
   await shells.until(Promise.all(hung));
   for (const key of keys) expect(await shells.until(b.object(Hung, key).go())).toBe(true);

@@ -45,6 +45,7 @@ function setUp(parts: object = {}) {
     table,
     onWithdrawn: vi.fn(),
     isStoppingAll: false,
+    moveWaitMs: 0,
     ...parts,
   };
   const closer = new ShardCloser(host as never);

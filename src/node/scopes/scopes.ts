@@ -91,6 +91,10 @@ export class Scopes {
     return this.#open.get(scope);
   }
 
+  all(): Iterable<OpenScope> {
+    return this.#open.values();
+  }
+
   /** The number of requests that wait for a name to become free or to get a holder. */
   get awaitingNames(): number {
     return [...this.#open.values()].reduce((sum, { names }) => sum + ScopeNames.countWaiters(names), 0);

@@ -12,7 +12,7 @@ export interface LeaseHost {
 }
 
 interface HeldLeaseOptions
-  extends Pick<HeldLease, "key" | "scope" | "name" | "pid" | "claim" | "token" | "onLost"> {
+  extends Pick<HeldLease, "key" | "scope" | "name" | "pid" | "claim" | "token" | "onLost" | "duringDrain"> {
   readonly host: LeaseHost;
 }
 
@@ -25,6 +25,7 @@ export class HeldLease {
   readonly claim: number;
   readonly token: bigint;
   readonly onLost: "exit" | "notify";
+  readonly duringDrain: boolean;
   readonly #host: LeaseHost;
   #controller: AbortController | undefined;
   #ended = false;
@@ -41,6 +42,7 @@ export class HeldLease {
     this.claim = of.claim;
     this.token = of.token;
     this.onLost = of.onLost;
+    this.duringDrain = of.duringDrain;
   }
 
   get signal(): AbortSignal {

@@ -1,0 +1,63 @@
+import { getOrCreate } from "../kernel/collections/get-or-create.ts";
+import { isPresenceGroup } from "../kernel/validation/topic-names.ts";
+import type { LocalProcess } from "../runtime/processes/process.ts";
+import type { NodeParts } from "./assemble-node.ts";
+import { keyOf } from "./strict/key.ts";
+
+/** A poll stops after this many processes, so that a million of them do not delay heartbeats. */
+const PROCESSES_PER_POLL = 4_096;
+
+/** Closes users' processes to other nodes, and gives up their groups and names. `pollUntil` also ends with the drain. */
+export async function stopAccepting(parts: NodeParts, pollUntil: (isDone: () => boolean) => Promise<void>) {
+  const { formerMembers, machine, processes, self } = parts.core;
+  // A process without a handler never accepted messages. It stands for other code, which may still rely on its lock.
+  const receivers = processes.all().filter((each) => each.belongsToUser && each.settings.handler);
+  const members = new Set(receivers.filter(({ pid }) => machine.hasEntriesOf(pid)));
+  if (members.size > 0) await pollUntil(() => takeSome(members, (each) => leaveGroups(parts, each)));
+  // Peers pick a member until they have learned that it left.
+  if (formerMembers.size > 0) await parts.messaging.receiver.awaitLateMessages();
+  processes.acceptsRemote = false;
+  // The client of an HTTP session may be at work while the session's process is idle.
+  const holders = new Set(receivers.filter((each) => each.settings.isHelper !== true));
+  const hasSuccessor = () => machine.nodes().some(({ id }) => id !== self && !machine.isLeaving(id));
+  const isIdle = (each: LocalProcess): boolean => each.idle && !each.isHandlingNotice;
+  await pollUntil(
+    () =>
+      holders.size === 0 ||
+      (hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle)),
+  );
+}
+
+/** Returns true if no process is left. */
+function takeSome(
+  pending: Set<LocalProcess>,
+  take: (process: LocalProcess) => void,
+  isReady = (_: LocalProcess) => true,
+) {
+  const target = pending.size - PROCESSES_PER_POLL;
+  for (const process of pending)
+    if (pending.size > target && isReady(process) && pending.delete(process) && process.alive) take(process);
+  return pending.size === 0;
+}
+
+function leaveGroups({ core, scopes }: NodeParts, process: LocalProcess): void {
+  for (const { groups, scope } of scopes.all())
+    for (const group of groups.groupsOf(process.pid)) {
+      const member = core.machine.groups(scope)?.member(group, process.pid);
+      if (member === undefined || isPresenceGroup(group)) continue;
+      groups.leave(group, Array(member.joins).fill(process.pid));
+      const former = getOrCreate(core.formerMembers, keyOf(scope, group), () => new Map());
+      former.set(process.pid, member);
+      process.onEnd(() => former.delete(process.pid));
+    }
+}
+
+function releaseNames({ core, leases, scopes }: NodeParts, { pid }: LocalProcess): void {
+  leases?.releaseForDrain(pid);
+  for (const { names, scope } of scopes.all())
+    for (const name of names.namesOf(pid)) {
+      core.formerHolders.set(keyOf(scope, name), pid);
+      // This queues behind a `transfer` that is under way. If it fails, the name ends with the node.
+      names.unregister(name, { pid }).catch(() => {});
+    }
+}

@@ -1,0 +1,203 @@
+import { expect, test } from "vitest";
+import { type ClusterNode, createPubSub } from "../../../src/index.ts";
+import { HELPER } from "../../../src/kernel/internal-symbols.ts";
+import { type Simulation, simulate } from "../../../src/testing.ts";
+
+type Nodes = [ClusterNode, ClusterNode, ClusterNode];
+
+const WAIT = { wait: true, timeoutMs: 600_000 } as const;
+const range = (length: number) => Array.from({ length }, (_, index) => index);
+
+/** Returns the warnings. */
+async function run(workload: (sim: Simulation, nodes: Nodes) => Promise<void>) {
+  const lines: string[] = [];
+  const warn = (_: object, message: string) => void lines.push(message);
+  const options = { logger: { debug() {}, info() {}, warn, error: warn } };
+  await simulate({ seed: "1", options, workload: (sim) => workload(sim, [...sim.nodes] as Nodes) });
+  return lines;
+}
+
+/** Drains a node that another job keeps busy for 10 s. */
+function drainBusy(sim: Simulation, node: ClusterNode, options: { acceptMs?: number } = { acceptMs: 100 }) {
+  const job = node.spawn(() => sim.sleep(10_000));
+  node.send(job, "job");
+  return node.drain(options);
+}
+
+test("hash picks move from a busy member without a lost send", async () => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    const [old, next, sender] = [await a.scope("s"), await b.scope("s"), await c.scope("s")];
+    const member = a.spawn((message) => sim.sleep(20).then(() => handled.push(message)));
+    old.groups.join("work", [member, member]);
+    next.groups.join(
+      "work",
+      b.spawn((message) => handled.push(message)),
+    );
+    await sim.settle();
+    const drained = drainBusy(sim, a);
+    for (const index of range(300)) {
+      c.send(sender.groups.pick("work", { hash: `${index}` })?.pid ?? member, index);
+      await sim.sleep(1);
+    }
+    expect(sender.groups.members("work")).toMatchObject([{ node: b.id }]);
+    await drained;
+    expect(handled).toHaveLength(300);
+  });
+  expect(warnings).toEqual([]);
+});
+
+test.each(["names", "strictNames"] as const)("%s move once the holder is idle", async (kind) => {
+  const warnings = await run(async (sim, [a, b]) => {
+    const events: string[] = [];
+    const holder = a.spawn(() => sim.sleep(1_000).then(() => events.push("handled")));
+    await (await a.scope("s"))[kind].register("leader", holder, WAIT);
+    const takeover = (await b.scope("s"))[kind].register("leader", b.spawn(), WAIT);
+    for (const index of range(2)) a.send(holder, index);
+    const drained = drainBusy(sim, a);
+    void takeover.then(() => events.push("moved"));
+    await sim.sleep(2_300);
+    expect(events).toEqual(["handled", "handled", "moved"]);
+    await drained;
+  });
+  expect(warnings).toEqual([]);
+});
+
+test("a lease that a later acceptMs releases aborts its signal, and is not lost", async () => {
+  const warnings = await run(async (sim, [a]) => {
+    const holder = a.spawn(() => "alive");
+    const lease = await a.strictNames.register("leader", holder, WAIT);
+    const drained = drainBusy(sim, a, {});
+    await sim.sleep(1_000);
+    expect(lease.isHeld()).toBe(true);
+    void a.drain({ acceptMs: 0 });
+    await sim.sleep(100);
+    expect(lease.signal.reason).toMatchObject({ name: "AbortError" });
+    expect(await a.call(holder, 0)).toBe("alive");
+    await drained;
+  });
+  expect(warnings).toEqual([]);
+});
+
+test("locks that stand for other code stay, as do singletons", async () => {
+  await run(async (sim, [a]) => {
+    const session = a.spawn(() => {}, { [HELPER]: true } as object);
+    const leases = [
+      await a.strictNames.register("no handler", a.spawn(), WAIT),
+      await a.strictNames.register("session", session, WAIT),
+      await a.strictNames.register(
+        "short",
+        a.spawn(() => {}),
+        { duringDrain: true },
+      ),
+    ];
+    await a.names.register("marker", a.spawn());
+    await a.singleton("job", () => {}).ready();
+    const locked = a.strictNames.withLock("lock", (lock) => sim.sleep(2_000).then(lock.isHeld));
+    const drained = drainBusy(sim, a);
+    expect(await locked).toBe(true);
+    expect(leases.map((lease) => lease.isHeld())).toEqual([true, true, true]);
+    expect(["marker", "job"].map((name) => a.names.whereis(name)?.node)).toEqual([a.id, a.id]);
+    await drained;
+  });
+});
+
+test("names stay while all other nodes drain too", async () => {
+  await run(async (sim, nodes) => {
+    const [a] = nodes;
+    await a.strictNames.register(
+      "log",
+      a.spawn(() => "logged"),
+      WAIT,
+    );
+    const drains = nodes.map((node) => drainBusy(sim, node));
+    await sim.sleep(2_000);
+    expect(await a.call({ strictName: "log" }, 0)).toBe("logged");
+    await Promise.all(drains);
+  });
+});
+
+test("local work still reaches a former holder and member", async () => {
+  const warnings = await run(async (sim, [a, b]) => {
+    const handled: unknown[] = [];
+    const log = a.spawn((message) => void handled.push(message));
+    await a.names.register("log", log);
+    a.groups.join("logs", log);
+    const drained = drainBusy(sim, a);
+    await sim.sleep(1_000);
+    expect([b.names.whereis("log"), b.groups.count("logs")]).toEqual([undefined, 0]);
+    a.send({ name: "log" }, "send");
+    expect(a.groups.publish("logs", "publish")).toBe(1);
+    expect(a.groups.publish("logs", "excluded", { except: log })).toBe(0);
+    expect(a.groups.publish("logs", "elsewhere", { only: b.id })).toBe(0);
+    await a.multicall({ group: "logs" }, "multicall");
+    expect(handled).toEqual(["send", "publish", "multicall"]);
+    expect(a.groups.pick("logs")?.pid).toBe(log.pid);
+    a.groups.update("logs", log, () => "busy");
+    expect(a.groups.leave("logs", log)).toBe(true);
+    expect(a.groups.publish("logs", "left")).toBe(0);
+    await b.names.register(
+      "log",
+      b.spawn(() => "successor"),
+    );
+    await sim.sleep(100);
+    expect(await a.call({ name: "log" }, 0)).toBe("successor");
+    await drained;
+  });
+  expect(warnings).toEqual([]);
+});
+
+test("presence and local subscriptions stay", async () => {
+  await run(async (sim, [a, b]) => {
+    const handled: unknown[] = [];
+    const [here, there] = [createPubSub(a, { routing: "table" }), createPubSub(b, { routing: "table" })];
+    here.subscribe("room", (message) => void handled.push(message));
+    here.presence.track(
+      "room",
+      a.spawn(() => {}),
+      "ann",
+    );
+    const drained = drainBusy(sim, a);
+    await sim.sleep(1_000);
+    here.broadcast("room", "local");
+    await sim.sleep(100);
+    expect(handled).toEqual(["local"]);
+    expect(there.presence.count("room")).toBe(1);
+    await drained;
+  });
+});
+
+test("a transfer that is under way keeps its name", async () => {
+  await run(async (sim, [a, b]) => {
+    const successor = b.spawn();
+    await a.names.register(
+      "lobby",
+      a.spawn(() => {}),
+      { meta: "kept" },
+    );
+    sim.disconnect(b);
+    const moved = a.names.transfer("lobby", successor);
+    const drained = drainBusy(sim, a, { acceptMs: 0 });
+    await sim.sleep(300);
+    sim.reconnect(b);
+    await Promise.all([moved, drained]);
+    expect(b.names.whereis("lobby")).toMatchObject({ pid: successor.pid, meta: "kept" });
+  });
+});
+
+test("steady sends to a released strict name wait for a late successor", async () => {
+  await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
+    const handle = (message: unknown) => handled.push(message);
+    await a.strictNames.register("job", a.spawn(handle), WAIT);
+    const drained = drainBusy(sim, a, { acceptMs: 1_050 });
+    for (const index of range(20)) {
+      b.send({ strictName: "job" }, index);
+      await sim.sleep(400);
+    }
+    await drained;
+    await c.strictNames.register("job", c.spawn(handle));
+    await sim.sleep(2_000);
+    expect(handled).toEqual(range(20));
+  });
+});

@@ -71,7 +71,7 @@ test.each(["pid", "group", "table", "bus"] as const)("acceptMs ends a busy drain
 test("acceptMs refuses remote calls only after onNotice has settled", async () => {
   await run(async (sim, [a, b]) => {
     const { pid } = a.spawn(() => "answer", { onNotice: () => sim.sleep(500) });
-    await a.strictNames.register("job", pid, { wait: true });
+    await a.strictNames.register("job", pid, { wait: true, duringDrain: true });
     a.send(
       a.spawn(() => sim.sleep(2_000)),
       0,
@@ -176,11 +176,10 @@ test.each([0, 2])("the deadline logs one warning, with %i messages queued", asyn
 test("a sender's calls fail at once beside its refused sends, which survive its stop()", async () => {
   await run(async (sim, [a, b, c]) => {
     const handled: unknown[] = [];
-    await holdWithStandby("job", a, c, (message) => handled.push(message));
-    a.send(
-      a.spawn(() => sim.sleep(8_000)),
-      "work",
+    await holdWithStandby("job", a, c, (message) =>
+      message === "work" ? sim.sleep(8_000) : handled.push(message),
     );
+    a.send({ strictName: "job" }, "work");
     const drained = a.drain({ acceptMs: 0 });
     await sim.sleep(20);
     for (const index of range(10)) b.send({ strictName: "job" }, index);

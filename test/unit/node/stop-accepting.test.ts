@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type ClusterNode, createPubSub } from "../../../src/index.ts";
+import { type ClusterNode, createPresence, createPubSub } from "../../../src/index.ts";
 import { HELPER } from "../../../src/kernel/internal-symbols.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
 
@@ -152,9 +152,9 @@ test("presence and local subscriptions stay", async () => {
     const handled: unknown[] = [];
     const [here, there] = [createPubSub(a, { routing: "table" }), createPubSub(b, { routing: "table" })];
     here.subscribe("room", (message) => void handled.push(message));
-    here.presence.track(
-      "room",
+    createPresence(here).track(
       a.spawn(() => {}),
+      "room",
       "ann",
     );
     const drained = drainBusy(sim, a);
@@ -162,7 +162,7 @@ test("presence and local subscriptions stay", async () => {
     here.broadcast("room", "local");
     await sim.sleep(100);
     expect(handled).toEqual(["local"]);
-    expect(there.presence.count("room")).toBe(1);
+    expect(createPresence(there).count("room")).toBe(1);
     await drained;
   });
 });

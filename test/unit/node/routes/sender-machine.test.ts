@@ -26,6 +26,7 @@ function setUp(isStrict = true) {
     route: undefined,
     isRouteSuspect: false,
     isRouteLeaving: false,
+    isRouteUp: false,
     isDraining: false,
   };
   const step = (change: Partial<Facts> = {}, outcome?: Outcome) => {

@@ -65,7 +65,8 @@ test.each(["pid", "group", "table", "bus"] as const)("acceptMs ends a busy drain
     });
     expect(running).toBe(0);
   });
-  expect(warnings).toMatchObject([{ reason: "draining" }]);
+  // A member has left its group before it refuses messages.
+  expect(warnings).toMatchObject(kind === "group" ? [] : [{ reason: "draining" }]);
 });
 
 test("acceptMs refuses remote calls only after onNotice has settled", async () => {

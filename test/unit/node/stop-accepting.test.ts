@@ -162,7 +162,7 @@ test("presence and local subscriptions stay", async () => {
     here.broadcast("room", "local");
     await sim.sleep(100);
     expect(handled).toEqual(["local"]);
-    expect(createPresence(there).count("room")).toBe(1);
+    expect(createPresence(there).getByKey("room", "ann")).toHaveLength(1);
     await drained;
   });
 });
@@ -200,4 +200,19 @@ test("steady sends to a released strict name wait for a late successor", async (
     await sim.sleep(2_000);
     expect(handled).toEqual(range(20));
   });
+});
+
+test("a local send to a released strict name without a successor is reported", async () => {
+  const warnings = await run(async (sim, [a]) => {
+    await a.strictNames.register(
+      "log",
+      a.spawn(() => {}),
+      WAIT,
+    );
+    const drained = drainBusy(sim, a);
+    await sim.sleep(1_000);
+    a.send({ strictName: "log" }, "late");
+    await drained;
+  });
+  expect(warnings).toEqual([expect.stringContaining("has lost its holder")]);
 });

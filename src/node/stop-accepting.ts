@@ -3,12 +3,16 @@ import { isPresenceGroup } from "../kernel/validation/topic-names.ts";
 import type { LocalProcess } from "../runtime/processes/process.ts";
 import type { NodeParts } from "./assemble-node.ts";
 import { keyOf } from "./strict/key.ts";
+import { OFFER } from "./strict/limits.ts";
 
 /** A poll stops after this many processes, so that a million of them do not delay heartbeats. */
 const PROCESSES_PER_POLL = 4_096;
 
 /** Closes users' processes to other nodes, and gives up their groups and names. `pollUntil` also ends with the drain. */
-export async function stopAccepting(parts: NodeParts, pollUntil: (isDone: () => boolean) => Promise<void>) {
+export async function stopAccepting(
+  parts: NodeParts,
+  pollUntil: (isDone: () => boolean, everyMs?: number) => Promise<void>,
+) {
   const { formerMembers, machine, processes, self } = parts.core;
   // A process without a handler never accepted messages. It stands for other code, which may still rely on its lock.
   const receivers = processes.all().filter((each) => each.belongsToUser && each.settings.handler);
@@ -19,13 +23,11 @@ export async function stopAccepting(parts: NodeParts, pollUntil: (isDone: () => 
   processes.acceptsRemote = false;
   // The client of an HTTP session may be at work while the session's process is idle.
   const holders = new Set(receivers.filter((each) => each.settings.isHelper !== true));
+  const byPid = new Map(Array.from(holders, (each) => [each.pid, each]));
+  const isIdle = (each?: LocalProcess): boolean => each?.idle === true && !each.isHandlingNotice;
+  void pollUntil(() => !parts.leases?.offer((pid) => isIdle(byPid.get(pid))), OFFER.everyMs);
   const hasSuccessor = () => machine.nodes().some(({ id }) => id !== self && !machine.isLeaving(id));
-  const isIdle = (each: LocalProcess): boolean => each.idle && !each.isHandlingNotice;
-  await pollUntil(
-    () =>
-      holders.size === 0 ||
-      (hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle)),
-  );
+  await pollUntil(() => hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle));
 }
 
 /** Returns true if no process is left. */
@@ -52,8 +54,7 @@ function leaveGroups({ core, scopes }: NodeParts, process: LocalProcess): void {
     }
 }
 
-function releaseNames({ core, leases, scopes }: NodeParts, { pid }: LocalProcess): void {
-  leases?.releaseForDrain(pid);
+function releaseNames({ core, scopes }: NodeParts, { pid }: LocalProcess): void {
   for (const { names, scope } of scopes.all())
     for (const name of names.namesOf(pid)) {
       core.formerHolders.set(keyOf(scope, name), pid);

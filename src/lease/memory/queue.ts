@@ -101,9 +101,10 @@ export class WaiterQueue {
 
   position(session: SessionId, claim: number): QueuePosition {
     const waiter = this.#find(session, claim);
-    return waiter === undefined
-      ? { ticket: undefined, ahead: this.#waiters.length }
-      : { ticket: waiter.ticket || undefined, ahead: this.#indexOf(waiter) };
+    if (waiter !== undefined) return { ticket: waiter.ticket || undefined, ahead: this.#indexOf(waiter) };
+    let ahead = 0;
+    for (const [other, claims] of this.#bySession) if (this.#isLive(other)) ahead += claims.size;
+    return { ticket: undefined, ahead };
   }
 
   /** Returns the waiter that the free name is reserved for, and the time left on the reservation. */

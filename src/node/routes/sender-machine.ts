@@ -31,7 +31,6 @@ export interface Facts {
   readonly isRouteSuspect: boolean;
   /** True if the route's node drains, or is gone. */
   readonly isRouteLeaving: boolean;
-  readonly isRouteUp: boolean;
   readonly isDraining: boolean;
 }
 
@@ -78,7 +77,7 @@ class HoldHistory {
   hasReturnedSends = false;
   /** True if a returned send had been in a mailbox. */
   hasQueuedSends = false;
-  /** True if the `acceptMs` of the holder's drain has refused a send, or released the name. */
+  /** True if the `acceptMs` of the holder's drain has refused a send. */
   wasRefusedByDrain = false;
   hasFailedLookup = false;
   /** The last process that the held messages went to or waited for. */
@@ -241,12 +240,9 @@ export class SenderMachine {
   }
 
   /** Returns undefined once the vacancy is over. */
-  #vacancyWaitMs({ isDraining, isRouteLeaving, isRouteUp, nowMs }: Facts): number | undefined {
+  #vacancyWaitMs({ isDraining, nowMs }: Facts): number | undefined {
     this.#vacantSinceMs ??= nowMs;
     const waitedMs = nowMs - this.#vacantSinceMs;
-    // The name was given up early in a drain, and its next holder may start only when that has ended.
-    this.#history.wasRefusedByDrain ||=
-      isRouteLeaving && isRouteUp && waitedMs >= this.#limits.vacancyMs(false);
     const { hasQueuedSends, wasRefusedByDrain } = this.#history;
     // If this node drains too, the whole cluster may be shutting down, and no successor would come.
     const limitMs =

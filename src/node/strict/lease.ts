@@ -1,6 +1,8 @@
 import type { Pid } from "../../kernel/ids.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
+import type { Grant } from "./agreement.ts";
+import type { RegisterRequest } from "./commands.ts";
 import type { Lease } from "./types.ts";
 
 /** The operations that a lease needs from its node. */
@@ -9,11 +11,6 @@ export interface LeaseHost {
   /** Ends all leases that have expired. */
   checkExpiry(): void;
   release(lease: HeldLease): Promise<void>;
-}
-
-interface HeldLeaseOptions
-  extends Pick<HeldLease, "key" | "scope" | "name" | "pid" | "claim" | "token" | "onLost" | "duringDrain"> {
-  readonly host: LeaseHost;
 }
 
 /** A lease that a process of this node was granted. */
@@ -33,16 +30,16 @@ export class HeldLease {
   #reason: (() => Error) | undefined;
   #released: Promise<void> | undefined;
 
-  constructor(of: HeldLeaseOptions) {
-    this.#host = of.host;
-    this.key = of.key;
-    this.scope = of.scope;
-    this.name = of.name;
-    this.pid = of.pid;
-    this.claim = of.claim;
-    this.token = of.token;
-    this.onLost = of.onLost;
-    this.duringDrain = of.duringDrain;
+  constructor(host: LeaseHost, grant: Grant, request: RegisterRequest) {
+    this.#host = host;
+    this.key = grant.name;
+    this.scope = request.scope;
+    this.name = request.name;
+    this.pid = request.process.pid;
+    this.claim = grant.claim;
+    this.token = BigInt(grant.token);
+    this.onLost = request.onLost;
+    this.duringDrain = request.duringDrain;
   }
 
   get signal(): AbortSignal {

@@ -28,6 +28,9 @@ export const RETRY_MS = { first: 10, last: 250 } as const;
 /** The maximum number of leases in one page of a listing, so that a page does not block the event loop at either end. */
 export const MAX_PAGE_ROWS = 2_048;
 
+/** After `acceptMs`, a drain asks this often whether strict names have waiters, in up to eight full requests to each server. */
+export const OFFER = { everyMs: 250, names: 2_048 } as const;
+
 /** The check that a peer uses the same lease servers. */
 export const SERVER_CHECK = {
   /** How long grants wait for a peer's answer. A hung peer delays them this long, once. A slower peer that differs is found too late. */

@@ -64,9 +64,10 @@ test.each(["names", "strictNames"] as const)("%s move once the holder is idle", 
 });
 
 test("a lease that a later acceptMs releases aborts its signal, and is not lost", async () => {
-  const warnings = await run(async (sim, [a]) => {
+  const warnings = await run(async (sim, [a, b]) => {
     const holder = a.spawn(() => "alive");
     const lease = await a.strictNames.register("leader", holder, WAIT);
+    void b.strictNames.register("leader", b.spawn(), WAIT);
     const drained = drainBusy(sim, a, {});
     await sim.sleep(1_000);
     expect(lease.isHeld()).toBe(true);
@@ -80,7 +81,7 @@ test("a lease that a later acceptMs releases aborts its signal, and is not lost"
 });
 
 test("locks that stand for other code stay, as do singletons", async () => {
-  await run(async (sim, [a]) => {
+  await run(async (sim, [a, b]) => {
     const session = a.spawn(() => {}, { [HELPER]: true } as object);
     const leases = [
       await a.strictNames.register("no handler", a.spawn(), WAIT),
@@ -91,6 +92,7 @@ test("locks that stand for other code stay, as do singletons", async () => {
         { duringDrain: true },
       ),
     ];
+    const takeovers = leases.map(({ name }) => b.strictNames.register(name, b.spawn(), WAIT));
     await a.names.register("marker", a.spawn());
     await a.singleton("job", () => {}).ready();
     const locked = a.strictNames.withLock("lock", (lock) => sim.sleep(2_000).then(lock.isHeld));
@@ -98,21 +100,20 @@ test("locks that stand for other code stay, as do singletons", async () => {
     expect(await locked).toBe(true);
     expect(leases.map((lease) => lease.isHeld())).toEqual([true, true, true]);
     expect(["marker", "job"].map((name) => a.names.whereis(name)?.node)).toEqual([a.id, a.id]);
-    await drained;
+    await Promise.all([drained, ...takeovers]);
   });
 });
 
 test("names stay while all other nodes drain too", async () => {
   await run(async (sim, nodes) => {
     const [a] = nodes;
-    await a.strictNames.register(
+    await a.names.register(
       "log",
       a.spawn(() => "logged"),
-      WAIT,
     );
     const drains = nodes.map((node) => drainBusy(sim, node));
     await sim.sleep(2_000);
-    expect(await a.call({ strictName: "log" }, 0)).toBe("logged");
+    expect(a.names.whereis("log")?.node).toBe(a.id);
     await Promise.all(drains);
   });
 });
@@ -185,7 +186,7 @@ test("a transfer that is under way keeps its name", async () => {
   });
 });
 
-test("steady sends to a released strict name wait for a late successor", async () => {
+test("steady sends to a refusing strict name wait for a late successor", async () => {
   await run(async (sim, [a, b, c]) => {
     const handled: unknown[] = [];
     const handle = (message: unknown) => handled.push(message);
@@ -202,17 +203,61 @@ test("steady sends to a released strict name wait for a late successor", async (
   });
 });
 
-test("a local send to a released strict name without a successor is reported", async () => {
-  const warnings = await run(async (sim, [a]) => {
+test.each([
+  ["never had a waiter", { wait: false }],
+  ["came through the queue", WAIT],
+])("a strict name that %s stays reachable until a late standby takes it", async (_, options) => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    const handled: unknown[] = [];
     await a.strictNames.register(
       "log",
-      a.spawn(() => {}),
-      WAIT,
+      a.spawn(() => "old"),
+      options,
     );
     const drained = drainBusy(sim, a);
+    await sim.sleep(2_000);
+    expect(await a.call({ strictName: "log" }, 0)).toBe("old");
+    b.send({ strictName: "log" }, "first");
+    await sim.sleep(3_000);
+    const standby = c.spawn((message) => void handled.push(message));
+    await c.strictNames.register("log", standby, { wait: true, timeoutMs: 500 });
     await sim.sleep(1_000);
-    a.send({ strictName: "log" }, "late");
+    expect(handled).toEqual(["first"]);
     await drained;
   });
-  expect(warnings).toEqual([expect.stringContaining("has lost its holder")]);
+  expect(warnings).toEqual([]);
+});
+
+test("a standby that was killed does not count as a waiter", async () => {
+  await run(async (sim, [a, b]) => {
+    const holder = a.spawn(() => {});
+    const lease = await a.strictNames.register("log", holder, WAIT);
+    b.strictNames.register("log", b.spawn(), WAIT).catch(() => {});
+    await sim.sleep(1_000);
+    sim.kill(b);
+    await sim.sleep(30_000);
+    const drained = drainBusy(sim, a);
+    await sim.sleep(2_000);
+    expect(lease.isHeld()).toBe(true);
+    await drained;
+  });
+});
+
+test("a strict name never moves while its holder handles a local message", async () => {
+  await run(async (sim, [a, b]) => {
+    const held: boolean[] = [];
+    const holder = a.spawn(async () => {
+      const wasHeld = lease.isHeld();
+      await sim.sleep(100);
+      held.push(lease.isHeld() === wasHeld);
+    });
+    const lease = await a.strictNames.register("log", holder, WAIT);
+    const takeover = b.strictNames.register("log", b.spawn(), WAIT);
+    await sim.sleep(1_000);
+    const drained = drainBusy(sim, a);
+    // The pauses are shorter than a round trip, so a question that begins in one is answered during the next message.
+    for (const _ of range(80)) await a.call(holder, 0).then(() => sim.sleep(1));
+    await Promise.all([takeover, drained]);
+    expect(held).toEqual(range(80).map(() => true));
+  });
 });

@@ -26,7 +26,6 @@ function setUp(isStrict = true) {
     route: undefined,
     isRouteSuspect: false,
     isRouteLeaving: false,
-    isRouteUp: false,
     isDraining: false,
   };
   const step = (change: Partial<Facts> = {}, outcome?: Outcome) => {

@@ -11,7 +11,7 @@ const DEAD_WAITERS_PER_REQUEST = 512;
  * - `turn:<name>`: a hash with the waiter that the name is reserved for, and the end of the reservation.
  *
  * A dead waiter is removed when it reaches the front of the queue, or when its session is cleaned up. So `ahead` may include
- * recently dead waiters. It only affects the polling interval.
+ * recently dead waiters. That lengthens a polling interval, or lets a drain give up a name early.
  */
 export const QUEUES = String.raw`
 local loaded

@@ -8,24 +8,27 @@ import { OFFER } from "./strict/limits.ts";
 /** A poll stops after this many processes, so that a million of them do not delay heartbeats. */
 const PROCESSES_PER_POLL = 4_096;
 
+/** A process without a handler never accepted messages. It stands for other code, which may still rely on its lock. */
+const isReceiver = (each: LocalProcess): boolean => each.belongsToUser && each.settings.handler !== undefined;
+
+/** A helper never counts as idle: the client of an HTTP session may be at work without its process. */
+const isIdle = (each?: LocalProcess): boolean =>
+  each?.idle === true && isReceiver(each) && !each.isHandlingNotice && each.settings.isHelper !== true;
+
 /** Closes users' processes to other nodes, and gives up their groups and names. `pollUntil` also ends with the drain. */
 export async function stopAccepting(
   parts: NodeParts,
   pollUntil: (isDone: () => boolean, everyMs?: number) => Promise<void>,
 ) {
   const { formerMembers, machine, processes, self } = parts.core;
-  // A process without a handler never accepted messages. It stands for other code, which may still rely on its lock.
-  const receivers = processes.all().filter((each) => each.belongsToUser && each.settings.handler);
+  const receivers = processes.all().filter(isReceiver);
   const members = new Set(receivers.filter(({ pid }) => machine.hasEntriesOf(pid)));
   if (members.size > 0) await pollUntil(() => takeSome(members, (each) => leaveGroups(parts, each)));
   // Peers pick a member until they have learned that it left.
   if (formerMembers.size > 0) await parts.messaging.receiver.awaitLateMessages();
   processes.acceptsRemote = false;
-  // The client of an HTTP session may be at work while the session's process is idle.
-  const holders = new Set(receivers.filter((each) => each.settings.isHelper !== true));
-  const byPid = new Map(Array.from(holders, (each) => [each.pid, each]));
-  const isIdle = (each?: LocalProcess): boolean => each?.idle === true && !each.isHandlingNotice;
-  void pollUntil(() => !parts.leases?.offer((pid) => isIdle(byPid.get(pid))), OFFER.everyMs);
+  void pollUntil(() => !parts.leases?.offer((pid) => isIdle(processes.find(pid))), OFFER.everyMs);
+  const holders = new Set(receivers);
   const hasSuccessor = () => machine.nodes().some(({ id }) => id !== self && !machine.isLeaving(id));
   await pollUntil(() => hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle));
 }

@@ -60,7 +60,7 @@ export class QuorumNode implements AsyncDisposable {
   }
 
   release(name: string, claim: number): Promise<Outcome> {
-    return this.#ask((command) => ({ kind: "release", command, name, claim }));
+    return this.#ask((command) => ({ kind: "releaseAll", command, claims: [{ name, claim }] }));
   }
 
   /** Looks up a name and returns its holder. */
@@ -112,6 +112,7 @@ export class QuorumNode implements AsyncDisposable {
         });
         return;
       }
+      case "awaited":
       case "warning":
         return;
       default:

@@ -78,7 +78,7 @@ export class LeaseScenario extends SimulatedLeaseCluster {
   release(node: SimulatedLeaseClient, { claim, name }: Grant): PendingCommand {
     const command = node.nextCommandId();
     const asked = this.#begin(node, command);
-    node.enqueueInput({ kind: "release", command, name, claim });
+    node.enqueueInput({ kind: "releaseAll", command, claims: [{ name, claim }] });
     return asked;
   }
 

@@ -76,7 +76,7 @@ function nextCommand(
   if (kind === "acquire")
     return { kind, command, name, timeoutMs, wait: false, value: Buffer.from(node.leaseOwnerId) };
   const held = granted.pop();
-  return held && { kind, command, name: held.name, claim: held.claim };
+  return held && { kind: "releaseAll", command, claims: [held] };
 }
 
 function describeAnswer(effect: Extract<LeaseEffect, { readonly command: number }>): string {

@@ -168,7 +168,7 @@ export class SimulatedLeaseClient {
   /** Batches queued commands into one step, as a real node does with the commands of one event-loop turn. */
   #takeNextInput(): LeaseInput | undefined {
     const commands = this.#queuedInputs.findIndex(
-      ({ kind }) => !["acquire", "cancel", "release", "releaseAll", "yourTurn"].includes(kind),
+      ({ kind }) => !["acquire", "cancel", "releaseAll", "yourTurn"].includes(kind),
     );
     return commands > 1
       ? { kind: "together", inputs: this.#queuedInputs.splice(0, commands) }

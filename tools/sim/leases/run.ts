@@ -326,7 +326,7 @@ class LeaseSimulationRun {
       const endedMs = effect.confirmed ? this.elapsedMs : Number.POSITIVE_INFINITY;
       this.#leaseHistory.recordRelease(name, token, beganMs, endedMs);
     };
-    node.enqueueInput({ kind: "release", command, name, claim });
+    node.enqueueInput({ kind: "releaseAll", command, claims: [{ name, claim }] });
     if (isHeld) this.#leaseHistory.recordRelease(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 

@@ -86,10 +86,9 @@ test.each<[string, LeaseReply, boolean]>([
   script.acquire("x");
   for (const server of [0, 1, 2]) script.grant(server, TOKEN);
   script.step({
-    kind: "release",
+    kind: "releaseAll",
     command: 2,
-    name: "x",
-    claim: script.effectsOf("granted")[0]?.claim ?? 0,
+    claims: [{ name: "x", claim: script.effectsOf("granted")[0]?.claim ?? 0 }],
   });
   script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
   abandon(script, 0);

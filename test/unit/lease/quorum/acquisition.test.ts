@@ -312,7 +312,7 @@ test("releasing several leases is confirmed only once a majority of servers has 
 
 test("releasing a lease that is not held completes at once, unconfirmed", () => {
   const script = new ScriptedQuorum();
-  script.step({ kind: "release", command: 2, name: "x", claim: 1 });
+  script.step({ kind: "releaseAll", command: 2, claims: [{ name: "x", claim: 1 }] });
   expect(script.effectsOf("released")).toEqual([{ kind: "released", command: 2, confirmed: false }]);
   expect(unanswered(script, "release")).toEqual([0, 0, 0]);
 });

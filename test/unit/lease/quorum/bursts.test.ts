@@ -145,7 +145,10 @@ function holding() {
   script.step(acquire({ command: LOCK, name: "job" }));
   answerAll(script);
   const claim = script.effectsOf("granted")[0]?.claim ?? 0;
-  return { script, release: { kind: "release", command: LOCK + 2, name: "job", claim } as const };
+  return {
+    script,
+    release: { kind: "releaseAll", command: LOCK + 2, claims: [{ name: "job", claim }] } as const,
+  };
 }
 
 test("a release behind a waiter of its name overtakes queued lookups", () => {

@@ -73,7 +73,7 @@ describe("a held lease", () => {
 
   test("releasing a lease completes once a majority of servers has confirmed it", () => {
     const { script, claim } = holding();
-    script.step({ kind: "release", command: 2, name: "x", claim });
+    script.step({ kind: "releaseAll", command: 2, claims: [{ name: "x", claim }] });
     const answers = SERVERS.map((server) => {
       script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
       return script.effectsOf("released").length;
@@ -85,9 +85,9 @@ describe("a held lease", () => {
 
   test("releasing a lease completes without confirmation if the servers answer too late", () => {
     const { script, claim } = holding();
-    script.step({ kind: "release", command: 2, name: "x", claim: claim + 1 });
+    script.step({ kind: "releaseAll", command: 2, claims: [{ name: "x", claim: claim + 1 }] });
     expect(script.machine.size).toBe(1);
-    script.step({ kind: "release", command: 3, name: "x", claim });
+    script.step({ kind: "releaseAll", command: 3, claims: [{ name: "x", claim }] });
     expect(script.machine.size).toBe(0);
     script.advance(requestMs);
     for (const server of SERVERS)
@@ -109,7 +109,7 @@ describe("a held lease", () => {
     ],
   ])("releasing a lease notifies %s", (_label, { next, notified }) => {
     const { script, claim } = holding();
-    script.step({ kind: "release", command: 2, name: "x", claim });
+    script.step({ kind: "releaseAll", command: 2, claims: [{ name: "x", claim }] });
     const seen = next.map((owner, server) => {
       script.reply(server, "release", {
         kind: "released",
@@ -366,7 +366,11 @@ test("a server's late vote for a released lease does not count for the next acqu
   const script = new ScriptedQuorum();
   script.acquire("x");
   for (const server of [0, 1]) script.grant(server, 50);
-  script.step({ kind: "release", command: 2, name: "x", claim: script.effectsOf("granted")[0]?.claim ?? 0 });
+  script.step({
+    kind: "releaseAll",
+    command: 2,
+    claims: [{ name: "x", claim: script.effectsOf("granted")[0]?.claim ?? 0 }],
+  });
   script.step(acquire(3, "x"));
   for (const server of [0, 1]) script.grant(server, 51);
   script.grant(2, 50);

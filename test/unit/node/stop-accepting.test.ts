@@ -63,10 +63,11 @@ test.each(["names", "strictNames"] as const)("%s move once the holder is idle", 
   expect(warnings).toEqual([]);
 });
 
-test("a lease that a later acceptMs releases aborts its signal, and is not lost", async () => {
+test("a lease that a later acceptMs releases aborts its signal, and can notify its holder", async () => {
   const warnings = await run(async (sim, [a, b]) => {
-    const holder = a.spawn(() => "alive");
-    const lease = await a.strictNames.register("leader", holder, WAIT);
+    const notices: string[] = [];
+    const holder = a.spawn(() => notices, { onNotice: ({ kind }) => void notices.push(kind) });
+    const lease = await a.strictNames.register("leader", holder, { ...WAIT, onLost: "notify" });
     void b.strictNames.register("leader", b.spawn(), WAIT);
     const drained = drainBusy(sim, a, {});
     await sim.sleep(1_000);
@@ -74,7 +75,7 @@ test("a lease that a later acceptMs releases aborts its signal, and is not lost"
     void a.drain({ acceptMs: 0 });
     await sim.sleep(100);
     expect(lease.signal.reason).toMatchObject({ name: "AbortError" });
-    expect(await a.call(holder, 0)).toBe("alive");
+    expect(await a.call(holder, 0)).toEqual(["draining", "leaseLost"]);
     await drained;
   });
   expect(warnings).toEqual([]);
@@ -239,6 +240,20 @@ test("a standby that was killed does not count as a waiter", async () => {
     const drained = drainBusy(sim, a);
     await sim.sleep(2_000);
     expect(lease.isHeld()).toBe(true);
+    await drained;
+  });
+});
+
+test("a leader's timer stops before the standby has its strict name", async () => {
+  await run(async (sim, [a, b]) => {
+    const leader = a.spawn(() => {});
+    await a.strictNames.register("log", leader);
+    const takeover = b.strictNames.register("log", b.spawn(), WAIT).then(() => leader.signal.aborted);
+    await sim.sleep(1_000);
+    const beganAtMs = sim.nowMs;
+    const drained = drainBusy(sim, a);
+    expect(await takeover).toBe(true);
+    expect(sim.nowMs - beganAtMs).toBeLessThan(2_000);
     await drained;
   });
 });

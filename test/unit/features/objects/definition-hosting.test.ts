@@ -44,6 +44,7 @@ test.each<[string, HostReply[], unknown]>([
   const cluster = {
     call,
     core: {
+      work: new Set(),
       clock: new VirtualClock(),
       random: new SeededRandom("probe"),
       roundTrips: { waitMs: () => 2_000 },

@@ -2,7 +2,7 @@ import { InvalidArgumentError, type ObjectStore } from "../../src/index.ts";
 import { redisObjects } from "../../src/redis.ts";
 
 /** The Redis servers of the benchmarks write no log, and many clusters share them. */
-export function redisStore(url: string): ObjectStore {
+export function redisStore(url: string): ObjectStore & AsyncDisposable {
   const namespace = "bench";
   try {
     return redisObjects(url, { mayLoseStates: true, namespace });

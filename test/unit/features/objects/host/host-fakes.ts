@@ -4,7 +4,6 @@ import { bitsOf } from "../../../../../src/features/objects/shards.ts";
 import { StoreClient } from "../../../../../src/features/objects/stores/client/store-client.ts";
 import { SeededRandom } from "../../../../../src/kernel/random.ts";
 import type { Clock } from "../../../../../src/kernel/time/clock.ts";
-import { DrainDeadline } from "../../../../../src/runtime/waiting/drain-deadline.ts";
 
 export const hang = (): Promise<never> => new Promise(() => undefined);
 
@@ -17,12 +16,4 @@ export function hostView(name: string, meta: Partial<HostMeta> = {}): HostView {
 export function clientOf(store: object, clock: Clock): StoreClient {
   const limits = { storeRequests: 4_096, storeBytes: 2 ** 26 };
   return new StoreClient(store as never, clock, new SeededRandom("store"), limits);
-}
-
-/** A drain deadline whose stages are over once they are added to `passed`. */
-export function fakeDrain(clock: Clock) {
-  const passed = new Set<string>();
-  const drainDeadline = new DrainDeadline(clock, undefined as never);
-  drainDeadline.hasPassed = (stage) => passed.has(stage);
-  return { drainDeadline, passed };
 }

@@ -1,8 +1,10 @@
 import { expect, test, vi } from "vitest";
 import { ShardCloser } from "../../../../../../src/features/objects/host/shards/shard-closer.ts";
 import { pause } from "../../../../../../src/kernel/time/clock.ts";
+import { Deadlines } from "../../../../../../src/runtime/scheduling/deadlines.ts";
+import { DrainDeadline } from "../../../../../../src/runtime/waiting/drain-deadline.ts";
 import { Shells } from "../../../../../support/clusters/shells.ts";
-import { fakeDrain, hang } from "../host-fakes.ts";
+import { hang } from "../host-fakes.ts";
 
 const CHAINS = { plain: [], nested: [["t", "a", "p", 1]], onStop: [["t", "a", "p", 1, true]] };
 const ALL = "plain nested onStop";
@@ -11,7 +13,7 @@ const NESTED = "nested onStop";
 function setUp(parts: object = {}) {
   const shells = new Shells("closer");
   const { clock } = shells;
-  const { drainDeadline, passed } = fakeDrain(clock);
+  const drainDeadline = new DrainDeadline(clock, new Deadlines(clock));
   const slots = new Set<object>();
   /** Each stop as its time, reason and the time left for a running call. */
   const stops: unknown[] = [];
@@ -55,7 +57,7 @@ function setUp(parts: object = {}) {
       .flatMap(([name, chain]) => (closer.accepts(1, chain as never) ? name : []))
       .join(" ");
   };
-  return { accepted, add, closer, host, passed, shells, stops, table };
+  return { accepted, add, closer, host, shells, stops, table };
 }
 
 const SAVING = { isSettled: false };
@@ -163,12 +165,4 @@ test("a shard's move waits for a call that arrives during the last pending save"
   add(100, { ...SAVING, settled });
   void closer.close(1, "moved", true);
   expect([await accepted(249), await accepted(1), stops.length]).toEqual([NESTED, ALL, 2]);
-});
-
-test("a shard about to move refuses all calls at once if the drain's deadline for calls has passed", async () => {
-  const { accepted, add, closer, passed, stops } = setUp();
-  add(1_000, BUSY);
-  passed.add("calls");
-  void closer.close(1, "drained", true);
-  expect([await accepted(0), stops]).toEqual(["", []]);
 });

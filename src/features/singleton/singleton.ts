@@ -197,6 +197,7 @@ export class Candidate<T> implements Singleton {
       (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
     )
       await pause(clock, WORK_WAIT.pollMs, this.#leaving.signal);
+    if (this.runsHere && this.#others().length === 0) drainDeadline.onSingletonCutOff?.();
     if (this.runsHere) await this.#context.nextTurn();
     await this.leave();
   }

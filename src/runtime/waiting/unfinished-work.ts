@@ -19,6 +19,8 @@ export interface Work {
 export class UnfinishedWork {
   readonly #processes: ProcessTable;
   readonly #all = new Set<Work>();
+  /** What the last search found for each asker. A drain polls, and a search visits every process and loop. */
+  readonly #found = new Map<Provider | undefined, Work | undefined>();
 
   constructor(processes: ProcessTable) {
     this.#processes = processes;
@@ -34,24 +36,31 @@ export class UnfinishedWork {
 
   /** @param asker leaves out that feature's own new calls */
   isRunning(asker?: Provider): boolean {
+    const found = this.#found.get(asker);
+    if (found !== undefined && this.#all.has(found) && found.isRunning()) return true;
     const processes = this.#processes;
     // Singletons' handlers run in processes too.
     if (asker === "singletons" ? processes.hasBusyUserProcess : processes.hasBusyHandler) return true;
-    for (const work of this.#all)
-      if ((asker === undefined || work.provider !== asker) && work.isRunning()) return true;
-    return false;
+    const [first] = this.#running(asker);
+    this.#found.set(asker, first);
+    return first !== undefined;
   }
 
   /** Names the running work for the log, after the names in `others`. */
-  describe(others: readonly string[] = []): string[] {
+  describe(others: readonly string[] = [], asker?: Provider): string[] {
     const names = new Set(others);
-    for (const work of this.#all) if (work.isRunning()) names.add(work.name);
+    for (const { name } of this.#running(asker)) names.add(name);
     for (const process of this.#processes.all()) {
-      if (!process.belongsToUser && process.settings.isJob !== true) continue;
+      if (!process.belongsToUser && (process.settings.isJob !== true || asker === "singletons")) continue;
       if (!process.idle) names.add(`${process.describe().callback} (${process.describe().subject})`);
       if (process.isHandlingNotice) names.add(`onNotice (${process.describe().subject})`);
     }
     const more = names.size - MAX_NAMES;
     return [...[...names].slice(0, MAX_NAMES), ...(more > 0 ? [`${more} more`] : [])];
+  }
+
+  *#running(asker: Provider | undefined): Iterable<Work> {
+    for (const work of this.#all)
+      if ((asker === undefined || work.provider !== asker) && work.isRunning()) yield work;
   }
 }

@@ -89,7 +89,7 @@ describe("the log of a drain", () => {
       await node.drain({ deadlineMs: 40_000 });
     });
     expect(log.filter(({ phase }) => phase !== undefined)).toMatchObject([
-      { level: "info", phase: "singletons", deadlineMs: 40_000, busy: expect.arrayContaining(["streams"]) },
+      { level: "info", phase: "singletons", deadlineMs: 40_000, busy: ["streams"] },
       { level: "warn", phase: "objects", deadlineMs: 40_000, busy: ["streams"] },
       { level: "warn", phase: "finish", busy: ["streams"] },
     ]);
@@ -150,13 +150,26 @@ describe("the log of a drain", () => {
   test("a node whose objects and singletons have moved logs only the phase finish", async () => {
     const log = await logOfRun(2, async (nodes, sim) => {
       for (const node of nodes) node.host(Hooked);
-      await nodes[0].singleton("index", () => {}).ready();
+      await nodes[0].singleton("index", () => ({ stop: () => sim.sleep(7_000) })).ready();
       nodes[1].singleton("index", () => {});
       await sim.sleep(2_000);
       WORK.handler(nodes[0], hang);
       await nodes[0].drain();
     });
     expect(log.flatMap(({ phase }) => phase ?? [])).toEqual(["finish"]);
+  });
+
+  test.each([
+    ["ends in time log nothing", 8_000, []],
+    ["hangs log once", 60_000, [{ busy: ["services"] }]],
+  ])("singletons that stay for a service's method that %s", async (_what, ms, lines) => {
+    const log = await logOfRun(1, async ([node], sim) => {
+      for (const name of ["index", "mail"]) await node.singleton(name, () => {}).ready();
+      WORK["service's method"](node, () => sim.sleep(ms));
+      await sim.sleep(100);
+      await node.drain();
+    });
+    expect(linesOf(log, "singletons")).toMatchObject(lines);
   });
 
   test("a line names at most 10 pieces of work", async () => {

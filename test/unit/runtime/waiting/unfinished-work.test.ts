@@ -1,6 +1,7 @@
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { createChannels } from "../../../../src/channels.ts";
 import { type ClusterNode, defineObject, defineService } from "../../../../src/index.ts";
+import { ProcessTable } from "../../../../src/runtime/processes/process-table.ts";
 import type { Simulation } from "../../../../src/testing.ts";
 import {
   hang,
@@ -182,3 +183,14 @@ test.each([
     expect(stopped).toHaveBeenCalledOnce();
   }),
 );
+
+test("a drain does not search all processes at each poll while the same work runs", async () => {
+  const search = vi.spyOn(ProcessTable.prototype, "hasBusyHandler", "get");
+  onTestFinished(() => search.mockRestore());
+  await onNodes(1, async ([node], sim) => {
+    node.host(Plain);
+    WORK.withLock(node, () => sim.sleep(10_000));
+    expect(await secondsOfDrain(sim, [node])).toBe(10);
+  });
+  expect(search.mock.calls.length).toBeLessThan(50);
+});

@@ -39,11 +39,8 @@ export class Singletons {
   constructor(node: ClusterNode, parts: NodeParts, isNeededInDrain: () => boolean) {
     const { core, deadlines, messaging } = parts;
     this.#parts = parts;
-    core.work.add({
-      name: "singletons",
-      provider: "singletons",
-      isRunning: () => core.counts.singletons > 0,
-    });
+    const { counts, work } = core;
+    work.add({ name: "singletons", provider: "singletons", isRunning: () => counts.singletons > 0 });
     const directory = new SingletonDirectory(parts);
     messaging.senders.useJobs(directory);
     this.#context = {

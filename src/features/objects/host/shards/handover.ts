@@ -50,6 +50,8 @@ interface HandoverOptions {
   readonly membership: Pick<HostMembership, "announceTransit" | "joining">;
   /** Called when this node has taken over a shard from another node. */
   onTaken(shard: number): void;
+  /** True if this host may serve the shard for any time to come, also if a move for balance has begun. */
+  mayStay(shard: number): boolean;
 }
 
 /**
@@ -144,7 +146,9 @@ export class Handover {
       }
       if (dropped > 0) cluster.log.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
-    if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
+    // At the next owner, the states of a split's loser would wait as long as the move, and then replace newer ones.
+    if (this.#options.mayStay(shard)) notify(true);
+    else if (!ownership.acquire(shard, { isAwaited: () => true, notify })) notify(false);
     return forwarded;
   }
 

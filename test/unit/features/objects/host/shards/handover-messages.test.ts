@@ -14,6 +14,7 @@ function setUp(strict = false) {
   const sent: unknown[] = [];
   const events: unknown[] = [];
   const handover = new Handover({
+    mayStay: () => false,
     cluster: {
       core: {
         clock,

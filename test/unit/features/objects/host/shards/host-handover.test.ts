@@ -19,6 +19,7 @@ function setUp({ store = undefined as object | undefined, next = "next", isOwned
   const [warn, onTaken] = [vi.fn(), vi.fn()];
   const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
   const handover = new Handover({
+    mayStay: () => false,
     cluster: {
       call,
       core: {

@@ -180,3 +180,37 @@ test("close() without a drain gives a waiting move's method 10 s", () =>
     await Promise.all([oldHost.close(), running]);
     expect(events).toEqual(["run aborted"]);
   }));
+
+test.for([
+  { merge: undefined, atHeal: "ac", atEnd: "acd" },
+  { merge: (mine: string, theirs: string) => mine + theirs, atHeal: "acb", atEnd: "acbd" },
+])("a split that heals while a move waits is settled at once: $atHeal", async ({ atEnd, atHeal, merge }) => {
+  await simulate({
+    seeds: 1,
+    async workload(sim) {
+      const [old, next, web] = sim.nodes as readonly [ClusterNode, ClusterNode, ClusterNode];
+      const Note = defineObject("note", {
+        state: () => "",
+        together: () => "all",
+        calls: { run: () => sleep(60_000), add: (self, text: string) => (self.state += text) },
+        ...(merge && { merge }),
+      });
+      const add = (node: ClusterNode, text: string) => node.object(Note, "note").add(text);
+      old.host(Note);
+      await add(old, "a");
+      const running = old.object(Note, "slow", { timeoutMs: 600_000 }).run();
+      next.host(Note, { deployment: 1 });
+      await sleep(10_000);
+      sim.partition([old], [next, web]);
+      await sleep(20_000);
+      expect([await add(web, "b"), await add(old, "c")]).toEqual(["b", "ac"]);
+      sim.heal();
+      await sleep(10_000);
+      const healed = await add(web, "");
+      await add(web, "d");
+      await running;
+      await sleep(5_000);
+      expect([healed, await add(web, "")]).toEqual([atHeal, atEnd]);
+    },
+  });
+});

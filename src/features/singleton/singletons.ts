@@ -40,7 +40,7 @@ export class Singletons {
     const { core, deadlines, messaging } = parts;
     this.#parts = parts;
     const { counts, work } = core;
-    work.add({ name: "singletons", provider: "singletons", isRunning: () => counts.singletons > 0 });
+    work.add({ name: "singletons", notFor: ["singletons"], isRunning: () => counts.singletons > 0 });
     const directory = new SingletonDirectory(parts);
     messaging.senders.useJobs(directory);
     this.#context = {

@@ -10,8 +10,8 @@ type Provider = "objects" | "services" | "singletons";
 export interface Work {
   /** Names the work in the log. */
   readonly name: string;
-  /** The feature whose new calls these are. It does not stay for them, or steady traffic would hold the drain. */
-  readonly provider?: Provider;
+  /** The features that do not stay for it, because they would keep it running with new calls. */
+  readonly notFor?: readonly Provider[];
   isRunning(): boolean;
 }
 
@@ -34,7 +34,7 @@ export class UnfinishedWork {
     this.#all.delete(work);
   }
 
-  /** @param asker leaves out that feature's own new calls */
+  /** @param asker leaves out the work that is `notFor` that feature */
   isRunning(asker?: Provider): boolean {
     const found = this.#found.get(asker);
     if (found !== undefined && this.#all.has(found) && found.isRunning()) return true;
@@ -61,6 +61,6 @@ export class UnfinishedWork {
 
   *#running(asker: Provider | undefined): Iterable<Work> {
     for (const work of this.#all)
-      if ((asker === undefined || work.provider !== asker) && work.isRunning()) yield work;
+      if ((asker === undefined || !work.notFor?.includes(asker)) && work.isRunning()) yield work;
   }
 }

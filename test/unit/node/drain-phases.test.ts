@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { defineObject } from "../../../src/index.ts";
+import { defineObject, defineService } from "../../../src/index.ts";
 import {
   hang,
   type LogLine,
@@ -37,6 +37,23 @@ describe("a singleton without a successor", () => {
         expect(stops).toEqual([second]);
       }),
   );
+
+  test("does not stay for the calls that it makes to a service", () =>
+    onNodes(1, async ([node], sim) => {
+      const stops: number[] = [];
+      const Mailer = defineService("mailer", { calls: { send: () => sim.sleep(300) } });
+      node.serve(Mailer);
+      const job = node.singleton("index", ({ signal }) => {
+        const timer = setInterval(() => node.send({ service: "mailer" }, { call: "send" }), 100);
+        signal.addEventListener("abort", () => clearInterval(timer));
+        return { stop: () => void stops.push(seconds()) };
+      });
+      await job.ready();
+      await sim.sleep(1_000);
+      const seconds = stopwatch(sim);
+      await node.drain();
+      expect(stops).toEqual([0]);
+    }));
 
   test("a send after its stay is dropped with a warning", async () => {
     const log = await logOfRun(1, async ([node], sim) => {

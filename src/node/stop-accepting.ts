@@ -15,20 +15,27 @@ const isReceiver = (each: LocalProcess): boolean => each.belongsToUser && each.s
 const isIdle = (each?: LocalProcess): boolean =>
   each?.idle === true && isReceiver(each) && !each.isHandlingNotice && each.settings.isHelper !== true;
 
-/** Closes users' processes to other nodes, and gives up their groups and names. `pollUntil` also ends with the drain. */
-export async function stopAccepting(
-  parts: NodeParts,
-  pollUntil: (isDone: () => boolean, everyMs?: number) => Promise<void>,
-) {
-  const { formerMembers, machine, processes, self } = parts.core;
-  const receivers = processes.all().filter(isReceiver);
-  const members = new Set(receivers.filter(({ pid }) => machine.hasEntriesOf(pid)));
+/** Polls until `isDone` returns true, or the drain ends. */
+type PollUntil = (isDone: () => boolean, everyMs?: number) => Promise<void>;
+
+/** Takes users' processes out of their groups, and waits for what was sent to them there. */
+export async function leaveAllGroups(parts: NodeParts, pollUntil: PollUntil): Promise<void> {
+  const { formerMembers, machine, processes } = parts.core;
+  const members = new Set(
+    processes.all().filter((each) => isReceiver(each) && machine.hasEntriesOf(each.pid)),
+  );
   if (members.size > 0) await pollUntil(() => takeSome(members, (each) => leaveGroups(parts, each)));
   // Peers pick a member until they have learned that it left.
   if (formerMembers.size > 0) await parts.messaging.receiver.awaitLateMessages();
+}
+
+/** Closes users' processes to other nodes, and gives up their groups and names. */
+export async function stopAccepting(parts: NodeParts, pollUntil: PollUntil): Promise<void> {
+  const { machine, processes, self } = parts.core;
+  await leaveAllGroups(parts, pollUntil);
   processes.acceptsRemote = false;
   void pollUntil(() => !parts.leases?.offer((pid) => isIdle(processes.find(pid))), OFFER.everyMs);
-  const holders = new Set(receivers);
+  const holders = new Set(processes.all().filter(isReceiver));
   const hasSuccessor = () => machine.nodes().some(({ id }) => id !== self && !machine.isLeaving(id));
   await pollUntil(() => hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle));
 }

@@ -47,6 +47,28 @@ test("hash picks move from a busy member without a lost send", async () => {
   expect(warnings).toEqual([]);
 });
 
+test.each([0, 10, 1_000])("hash picks lose no send in a short drain with acceptMs %i", async (acceptMs) => {
+  const warnings = await run(async (sim, [a, b, c]) => {
+    let answers = 0;
+    const counter = c.spawn(() => void answers++);
+    for (const node of [a, b])
+      node.groups.join(
+        "work",
+        node.spawn(() => node.send(counter, "done")),
+      );
+    await sim.settle();
+    const drained = a.drain({ acceptMs });
+    for (const index of range(300)) {
+      c.send(c.groups.pick("work", { hash: `${index}` })?.pid ?? counter, index);
+      await sim.sleep(1);
+    }
+    await drained;
+    await sim.settle();
+    expect(answers).toBe(300);
+  });
+  expect(warnings).toEqual([]);
+});
+
 test.each(["names", "strictNames"] as const)("%s move once the holder is idle", async (kind) => {
   const warnings = await run(async (sim, [a, b]) => {
     const events: string[] = [];

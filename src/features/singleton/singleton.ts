@@ -61,6 +61,8 @@ export interface CandidateContext {
   /** By name, from the call of `start` to the end of the run. */
   readonly runs: Map<string, Pick<SingletonRun<unknown>, "restart">>;
   isNeededInDrain(): boolean;
+  /** Called when a drain stops a job that has no successor. */
+  onLastStop(): void;
   /** Resolves for a few callers at a time, as the node has time. So a job goes on running while the `stop` of others uses the CPU. */
   nextTurn(): Promise<void>;
   untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void>;
@@ -197,7 +199,7 @@ export class Candidate<T> implements Singleton {
       (monotonicNow(clock) < movesAtMs || this.#others().length === 0)
     )
       await pause(clock, WORK_WAIT.pollMs, this.#leaving.signal);
-    if (this.runsHere && this.#others().length === 0) drainDeadline.onSingletonCutOff?.();
+    if (drainDeadline.isSet && this.runsHere && this.#others().length === 0) this.#context.onLastStop();
     if (this.runsHere) await this.#context.nextTurn();
     await this.leave();
   }

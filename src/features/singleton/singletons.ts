@@ -33,6 +33,7 @@ export class Singletons {
   readonly #families = new Map<AnyFamily, { readonly family: string; readonly start: object }>();
   readonly #jobSlots = new JobSlots();
   readonly #parts: NodeParts;
+  #hasStoppedLastJob = false;
   #turns = 0;
   #lastTurn = Promise.resolve();
 
@@ -47,6 +48,7 @@ export class Singletons {
       ...{ node, core, deadlines, directory, isNeededInDrain },
       random: core.random.fork("singletons"),
       receiver: messaging.receiver,
+      onLastStop: () => this.#logUnfinishedWork(),
       restarts: new Map(),
       runs: new Map(),
       log: new LogLimiter(core.logger, core.clock, LINES_PER_MINUTE),
@@ -60,6 +62,18 @@ export class Singletons {
         return untilRunning(parts, directory, { name, strict, runsHere }, options);
       },
     };
+  }
+
+  /** This is no warning, because most work never needs a singleton. A send that finds none has its own. */
+  #logUnfinishedWork(): void {
+    if (this.#hasStoppedLastJob) return;
+    this.#hasStoppedLastJob = true;
+    const { drainDeadline, logger, work } = this.#parts.core;
+    if (!work.isRunning("singletons")) return;
+    logger.info(
+      { phase: "singletons", deadlineMs: drainDeadline.lengthMs, busy: work.describe([], "singletons") },
+      "The drain stops this node's singletons, although other work is unfinished.",
+    );
   }
 
   /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */

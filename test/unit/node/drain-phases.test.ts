@@ -112,6 +112,24 @@ describe("the log of a drain", () => {
     ]);
   });
 
+  test("a method that is aborted for a move to another host is logged", async () => {
+    const log = await logOfRun(2, async (nodes, sim) => {
+      const [leaving, staying] = nodes;
+      const slow = { run: () => sim.sleep(10_500) };
+      const Slow = defineObject("slow", { state: () => 0, calls: slow, onStop() {} });
+      leaving.host(Slow);
+      leaving
+        .object(Slow, "a", { timeoutMs: 60_000 })
+        .run()
+        .catch(() => {});
+      await sim.sleep(100);
+      staying?.host(Slow);
+      await sim.sleep(100);
+      await leaving.drain({ deadlineMs: 5_000 });
+    });
+    expect(linesOf(log, "objects")).toMatchObject([{ deadlineMs: 5_000, busy: ["objects' methods"] }]);
+  });
+
   test.each<[WorkKind, RegExp]>([
     ["handler", /^handler \(process n1@/],
     ["listener", /^listener \(topic "work"\)$/],

@@ -1,0 +1,58 @@
+import type { BusConnection } from "../../bus/port.ts";
+import type { NodeId } from "../../kernel/ids.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
+import type { NodeEvent } from "../../monitor/types.ts";
+import type { NodeCore } from "../core.ts";
+import type { Gaps } from "./gaps.ts";
+
+/** How long after an outage this node expects the peers that it lost in it. One that is still away then has ended. */
+const RETURN_MS = 10_000;
+
+/** Knows whether this node's tables may lack running peers, because it is cut off from the bus or has just been. */
+export class BusOutage {
+  readonly #core: NodeCore;
+  readonly #connection: BusConnection;
+  readonly #gaps: Gaps;
+  /** The peers that this node has declared down in the present outage. */
+  #lost: NodeId[] = [];
+  /** Those of the last outage that lost any. */
+  #expected: readonly NodeId[] = [];
+  #expectedUntilMs = 0;
+  #isProbing = false;
+
+  constructor(core: NodeCore, connection: BusConnection, gaps: Gaps) {
+    this.#core = core;
+    this.#connection = connection;
+    this.#gaps = gaps;
+  }
+
+  get hidesPeers(): boolean {
+    const { clock, lostNodes } = this.#core;
+    if (this.#isCutOff) return true;
+    if (monotonicNow(clock) >= this.#expectedUntilMs) return false;
+    return this.#expected.some((node) => lostNodes.isAway(node) || this.#gaps.isOpen(node));
+  }
+
+  record(event: NodeEvent): void {
+    if (event.kind === "down" && this.#isCutOff) this.#lost.push(event.node.id);
+    if (event.kind !== "suspect" || this.#isCutOff) return;
+    // A connection that drops all packets still seems open when its peers are declared down.
+    this.#isProbing = true;
+    const onEnd = (): void => {
+      this.#isProbing = false;
+      if (!this.#isCutOff) this.onConnected();
+    };
+    this.#connection.flush().then(onEnd, onEnd);
+  }
+
+  onConnected(): void {
+    if (this.#lost.length === 0) return;
+    this.#expected = this.#lost;
+    this.#lost = [];
+    this.#expectedUntilMs = monotonicNow(this.#core.clock) + RETURN_MS;
+  }
+
+  get #isCutOff(): boolean {
+    return this.#isProbing || !this.#connection.connected;
+  }
+}

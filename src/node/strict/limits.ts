@@ -31,6 +31,9 @@ export const MAX_PAGE_ROWS = 2_048;
 /** After `acceptMs`, a drain asks this often whether strict names have waiters, in up to eight full requests to each server. */
 export const OFFER = { everyMs: 250, names: 2_048 } as const;
 
+/** The most permits of one lock. While all are taken, a node with waiting callers has a request in the queue of each. */
+export const MAX_PERMITS = 100;
+
 /** The check that a peer uses the same lease servers. */
 export const SERVER_CHECK = {
   /** How long grants wait for a peer's answer. A hung peer delays them this long, once. A slower peer that differs is found too late. */

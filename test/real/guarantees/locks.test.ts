@@ -2,9 +2,11 @@ import { once } from "node:events";
 import { beforeAll, describe, expect, test } from "vitest";
 import { embeddedBus, type NodeOptions, natsBus, startNode } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
+import { openTelemetry } from "../../../src/otel.ts";
 import { redisLeases } from "../../../src/redis.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/network/free-port.ts";
+import { RecordedSpans } from "../../support/recorded-spans.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
@@ -64,5 +66,26 @@ describe.each(Object.entries(SERVERS))("withLock on %s", (_, optionsOf) => {
     await eventually(() => a.stats().leases.held === 1);
     await a.stop();
     expect(await cutOff).toMatchObject({ code: "LEASE_LOST" });
+  });
+
+  test("K10, K11: callers share the permits, a writer runs alone, and each call has one span", async () => {
+    const spans = new RecordedSpans();
+    await using a = await startNode({ cluster: "locks", logger, telemetry: openTelemetry(), ...optionsOf() });
+    await using b = await start();
+    let running = 0;
+    let most = 0;
+    const read = async () => {
+      most = Math.max(most, ++running);
+      await eventually(() => most >= 5);
+      running -= 1;
+    };
+    const readers = [a, b].flatMap(({ strictNames }) =>
+      Array.from({ length: 50 }, () => strictNames.withLock("api", read, { permits: 5 })),
+    );
+    await eventually(() => most >= 5);
+    expect(await a.strictNames.withLock("api", () => running, { permits: 5, take: "all" })).toBe(0);
+    await Promise.all(readers);
+    expect(most).toBe(5);
+    expect(spans.all.filter(({ name }) => name.startsWith("strictNames.register"))).toHaveLength(51);
   });
 });

@@ -191,6 +191,17 @@ test("K6: a lost permit rejects its caller, and is used again while that callbac
     expect([await lost, await next]).toEqual(["LEASE_LOST", "ok"]);
   }));
 
+test("a killed node's permits pass on when its leases expire", () =>
+  run(async (sim, [a, b]) => {
+    await holdEach(a, 3);
+    for (let callers = 0; callers < 10; callers += 1) void hold(a, { permits: 3 });
+    const taken = holdEach(b, 3).then(() => sim.nowMs);
+    await sim.sleep(100);
+    const killedAtMs = sim.nowMs;
+    sim.kill(a);
+    expect((await taken) - killedAtMs).toSatisfy((ms: number) => ms > 5_000 && ms < 11_000);
+  }));
+
 test("K8: a drain waits for waiting and running callers", () =>
   run(async (sim, [a, b]) => {
     const release = await hold(b, { permits: 2, take: "all" });
@@ -465,7 +476,8 @@ test.each([5, 50])(
     const few = await share(1, 500, permits, false);
     const many = await share(1, 2_000, permits, false);
     expect(many.ms).toBeLessThan(4.4 * few.ms);
-    expect(many.requests).toBeLessThan(5 * few.requests);
+    // A probe, a place in the queue, a claim and a release, on each of three servers.
+    expect(many.requests / 2_000).toBeLessThan(12);
     for (const seed of [2, 3, 4]) await share(seed, 2_000, permits, true);
   },
 );

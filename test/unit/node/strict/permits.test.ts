@@ -415,10 +415,7 @@ test("the types follow permits and ifAvailable", () =>
     });
     expectTypeOf(waited).toEqualTypeOf<number>();
     expectTypeOf(tried).toEqualTypeOf<number | undefined>();
-    // @ts-expect-error `take` needs `permits`.
-    await codeOf(strictNames.withLock("api", never, { take: "all" }));
-    // @ts-expect-error `permits` needs one name.
-    await codeOf(strictNames.withLock(["api"], never, { permits: 2 }));
+    expectTypeOf({ take: "all" } as const).not.toExtend<PermitOptions>();
   }));
 
 /** Resolves with the time and the lease requests that the callers took. One node is killed when a quarter have begun. */

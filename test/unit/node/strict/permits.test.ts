@@ -147,6 +147,23 @@ test("K5: a timeout or abort affects only its own caller", () =>
     expect(a.stats()).toMatchObject({ processes, leases: { held: 0, registering: 0 } });
   }));
 
+test("K9: an abort in the same tick as the grant leaks no permit", () =>
+  run(async (sim, [a, b]) => {
+    const { processes } = a.stats();
+    const release = await hold(b, { permits: 1 });
+    const controller = new AbortController();
+    const call = a.strictNames.withLock("api", never, { permits: 1, signal: controller.signal });
+    const abortOnGrant = async () => {
+      for await (const _ of a.strictNames.watch("api"))
+        if (a.stats().leases.held > 0) return controller.abort("enough");
+    };
+    const ended = Promise.all([abortOnGrant(), expect(call).rejects.toBe("enough")]);
+    await sim.sleep(500);
+    await Promise.all([release(), ended]);
+    await sim.sleep(1_000);
+    expect(a.stats()).toMatchObject({ processes, leases: { held: 0, registering: 0 } });
+  }));
+
 test("K3: ifAvailable skips only if no permit is free", () =>
   run(
     async (sim, nodes) => {

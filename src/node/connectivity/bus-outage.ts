@@ -1,7 +1,7 @@
 import type { BusConnection } from "../../bus/port.ts";
 import type { NodeId } from "../../kernel/ids.ts";
-import { monotonicNow } from "../../kernel/time/clock.ts";
 import type { NodeEvent } from "../../monitor/types.ts";
+import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import type { NodeCore } from "../core.ts";
 import type { Gaps } from "./gaps.ts";
 
@@ -13,24 +13,23 @@ export class BusOutage {
   readonly #core: NodeCore;
   readonly #connection: BusConnection;
   readonly #gaps: Gaps;
-  /** The peers that this node has declared down in the present outage. */
+  /** The peers that this node has declared down while cut off, until it has been connected for `RETURN_MS` without a break. */
   #lost: NodeId[] = [];
-  /** Those of the last outage that lost any. */
-  #expected: readonly NodeId[] = [];
-  #expectedUntilMs = 0;
+  readonly #forget: Deadline;
   #isProbing = false;
 
-  constructor(core: NodeCore, connection: BusConnection, gaps: Gaps) {
+  constructor(core: NodeCore, connection: BusConnection, gaps: Gaps, deadlines: Deadlines) {
     this.#core = core;
     this.#connection = connection;
     this.#gaps = gaps;
+    this.#forget = new Deadline(deadlines, () => {
+      if (!this.#isCutOff) this.#lost = [];
+    });
   }
 
   get hidesPeers(): boolean {
-    const { clock, lostNodes } = this.#core;
-    if (this.#isCutOff) return true;
-    if (monotonicNow(clock) >= this.#expectedUntilMs) return false;
-    return this.#expected.some((node) => lostNodes.isAway(node) || this.#gaps.isOpen(node));
+    const { lostNodes } = this.#core;
+    return this.#isCutOff || this.#lost.some((node) => lostNodes.isAway(node) || this.#gaps.isOpen(node));
   }
 
   record(event: NodeEvent): void {
@@ -40,16 +39,13 @@ export class BusOutage {
     this.#isProbing = true;
     const onEnd = (): void => {
       this.#isProbing = false;
-      if (!this.#isCutOff) this.onConnected();
+      if (!this.#forget.isSet) this.onConnected();
     };
     this.#connection.flush().then(onEnd, onEnd);
   }
 
   onConnected(): void {
-    if (this.#lost.length === 0) return;
-    this.#expected = this.#lost;
-    this.#lost = [];
-    this.#expectedUntilMs = monotonicNow(this.#core.clock) + RETURN_MS;
+    if (this.#lost.length > 0) this.#forget.set(RETURN_MS);
   }
 
   get #isCutOff(): boolean {

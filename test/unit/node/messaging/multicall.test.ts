@@ -63,6 +63,22 @@ test.each([
   });
 });
 
+test("lost peers are still expected after a bus that came back only briefly", async () => {
+  await run(async (sim, [a]) => {
+    for (let outages = 0; outages < 2; outages += 1) {
+      sim.disconnect(a);
+      await sim.sleep(20_000);
+      sim.reconnect(a);
+      await sim.sleep(1);
+    }
+    for (const endMs = sim.nowMs + 2_000; sim.nowMs < endMs; await sim.sleep(1)) {
+      const { failures, isPartial, replies } = await ask(a);
+      if (!isPartial) expect(replies.length + failures.length).toBe(3);
+    }
+    expect((await ask(a)).isPartial).toBe(false);
+  });
+});
+
 test("a node that ends during an outage keeps results partial for only 10 s", async () => {
   await run(async (sim, [a, b]) => {
     sim.disconnect(a);

@@ -11,6 +11,8 @@ services:
       ROLLCALL_SECRET: ${ROLLCALL_SECRET:-for-development-only}
       NATS_URL: nats://app:for-development-only@nats:4222
       DATABASE_URL: postgres://postgres:for-development-only@postgres/postgres
+      # The same database keeps the locks, if you add any.
+      ROLLCALL_LEASES: postgres
       # No load balancer has to notice anything here.
       LINGER_MS: "0"
       # With LINGER_MS, longer than the keep-alive timeout.

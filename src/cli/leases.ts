@@ -30,14 +30,14 @@ export async function openLeases(
   const kind = need === true ? leaseKindOf(environment) : environment.leases;
   if (need === false || kind === undefined) return undefined;
   try {
-    // Imported lazily, because only Redis users have installed its package.
-    return leasesOf(
-      environment,
-      kind === "redis" ? await import("../redis.ts") : await import("../jetstream.ts"),
-    );
+    // Imported lazily, because users install only the package of their own kind of server.
+    if (kind === "redis") return leasesOf(environment, await import("../redis.ts"));
+    if (kind === "postgres") return leasesOf(environment, await import("../postgres.ts"));
+    return leasesOf(environment, await import("../jetstream.ts"));
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ERR_MODULE_NOT_FOUND" || kind !== "redis") throw error;
-    throw new CommandError(EXIT.usage, "REDIS_URLS needs the package ioredis. Run npm install ioredis.", {
+    if ((error as NodeJS.ErrnoException).code !== "ERR_MODULE_NOT_FOUND" || kind === "jetstream") throw error;
+    const [setting, name] = kind === "redis" ? ["REDIS_URLS", "ioredis"] : ["ROLLCALL_LEASES=postgres", "pg"];
+    throw new CommandError(EXIT.usage, `${setting} needs the package ${name}. Run npm install ${name}.`, {
       cause: error,
     });
   }
@@ -63,12 +63,12 @@ export async function lookUpStrict(
   if (holder !== undefined || (await reported())?.token !== before.token) return holder;
   throw new CommandError(
     EXIT.usage,
-    `${before.pid} holds the name ${JSON.stringify(name)} on other lease servers. Set ROLLCALL_LEASES, REDIS_URLS and ROLLCALL_LEASE_NAMESPACE as for that node.`,
+    `${before.pid} holds the name ${JSON.stringify(name)} on other lease servers. Set ROLLCALL_LEASES, REDIS_URLS, DATABASE_URL and ROLLCALL_LEASE_NAMESPACE as for that node.`,
   );
 }
 
 /** The stores' default TTLs, used if the environment sets none. */
-const DEFAULT_TTL_MS: Readonly<Record<LeaseKind, number>> = { redis: 10_000, jetstream: 30_000 };
+const DEFAULT_TTL_MS = { redis: 10_000, jetstream: 30_000, postgres: 10_000 };
 
 /** Returns the lease TTL: how long a strict name stays held after its holder stops renewing it. */
 export function leaseTtlOf(environment: Environment): number {

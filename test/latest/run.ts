@@ -45,6 +45,7 @@ const CHECKS: readonly Check[] = [
   ["stores.mjs", STORED, "redis"],
   ["stores.mjs", STORED, "s3"],
   ["leases.mjs", LEASED, "jetstream"],
+  ["leases.mjs", LEASED, "postgres"],
   ["leases.mjs", LEASED, "redis"],
 ];
 

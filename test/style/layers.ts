@@ -81,7 +81,10 @@ export const MAX_INSIDE_NAMES = 30;
 /** What add-ons and the command line may import from outside their own folder. Both paths are prefixes. */
 export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: readonly string[] }[] = [
   { from: "src/", to: ["src/index.ts", INSIDE, "src/kernel/", "src/addons/web/"] },
-  { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts", "src/api/lease-variables.ts"] },
+  {
+    from: "src/cli/",
+    to: ["src/http.ts", "src/jetstream.ts", "src/postgres.ts", "src/redis.ts", "src/api/lease-variables.ts"],
+  },
   // The bridge reads the status events of both NATS client packages, as the bus does.
   { from: "src/addons/nats/", to: ["src/clients/nats/client.ts"] },
   // `rollcall doctor` checks servers with the same drivers and clients that nodes use.

@@ -67,7 +67,7 @@ const LIBRARY_PROBLEMS: Readonly<Record<string, readonly [number, string]>> = {
 
 /** A message for the server's operator. The library's own message is written for programmers. */
 const NO_LEASES =
-  "Strict names need lease servers. Start the server with REDIS_URLS, or with ROLLCALL_LEASES=jetstream and NATS_URL.";
+  "Strict names need lease servers. Start the server with REDIS_URLS, with ROLLCALL_LEASES=jetstream and NATS_URL, or with ROLLCALL_LEASES=postgres and DATABASE_URL.";
 /** Size limits, which the request would exceed again if it were retried. */
 const SIZE_LIMITS = new Set([
   "messageBytes",

@@ -9,6 +9,7 @@ import { checkCluster } from "./cluster.ts";
 import type { Finding, Level } from "./finding.ts";
 import { checkNodeVersion, checkRedisEncryption } from "./machine.ts";
 import { checkBus, checkJetstream } from "./nats.ts";
+import { checkPostgres } from "./postgres.ts";
 import { checkRedis } from "./redis-servers.ts";
 import { checkServerQuery } from "./server-query.ts";
 
@@ -21,15 +22,16 @@ export async function runDoctor(flags: CommonFlags): Promise<number> {
   const environment = readEnvironment(process.env, flags);
   const output = new Output();
   const interrupts = new Interrupts();
-  const [bus, redis, jetstream] = await Promise.all([
+  const [bus, ...stores] = await Promise.all([
     checkBus(environment),
     checkRedis(environment),
     checkJetstream(environment),
+    checkPostgres(environment),
   ]);
   const cluster = await checkCluster(
     environment,
     flags.node,
-    redis.isUsed || jetstream.isUsed,
+    stores.some(({ isUsed }) => isUsed),
     interrupts.signal,
   );
   // This runs alone, so that its connection does not count against a connection limit in the other checks.
@@ -41,8 +43,7 @@ export async function runDoctor(flags: CommonFlags): Promise<number> {
     ...bus,
     ...detection,
     ...checkRedisEncryption(environment),
-    ...redis.findings,
-    ...jetstream.findings,
+    ...stores.flatMap((store) => store.findings),
     ...cluster,
   ];
   if (flags.json === true) output.document(findings);

@@ -10,6 +10,12 @@ export interface Finding {
   readonly remedy?: string;
 }
 
+export interface LeaseReport {
+  readonly findings: readonly Finding[];
+  /** True if nodes already keep leases on these servers. Joining is then harmless, whereas the first node would initialize them. */
+  readonly isUsed: boolean;
+}
+
 export function ok(check: string, what: string): Finding {
   return { check, level: "ok", what };
 }

@@ -22,7 +22,7 @@ import { waitAtMost } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
-import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
+import { type Finding, fail, type LeaseReport, leaseFinding, ok, skipped, warn } from "./finding.ts";
 import { isLoopback } from "./machine.ts";
 
 /** The default of `limits.messageBytes`, and the framing overhead that a message needs on top of it. */
@@ -97,9 +97,7 @@ function writeDeadlineAdvice(version: string): string {
 }
 
 /** Checks JetStream, if leases are to be stored there. */
-export async function checkJetstream(
-  environment: Environment,
-): Promise<{ readonly findings: readonly Finding[]; readonly isUsed: boolean }> {
+export async function checkJetstream(environment: Environment): Promise<LeaseReport> {
   if (environment.nats === undefined || leaseKindOf(environment) !== "jetstream")
     return { findings: [], isUsed: false };
   let connection: NatsConnection;

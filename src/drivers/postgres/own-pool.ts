@@ -58,7 +58,9 @@ export function openOwnPool(source: Pool | string): Pool {
 
 function newPool(poolClass: unknown, options: PoolConfig): Pool {
   const connectionTimeoutMillis = options.connectionTimeoutMillis || CONNECT_MS;
-  return new (poolClass as typeof Pool)({ ...options, connectionTimeoutMillis });
+  const pool = new (poolClass as typeof Pool)({ ...options, connectionTimeoutMillis });
+  // The server may end a connection in the same chunk that completes its login, before the caller of `connect` can listen.
+  return pool.on("connect", (client) => client.on("error", ignore));
 }
 
 /** Returns the base class of a `Pool`, because a subclass may take other arguments. Undefined for anything else. */

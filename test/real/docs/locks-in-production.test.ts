@@ -4,6 +4,7 @@ import { Programs } from "../../support/docs/sample-runner.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { OsProcess } from "../../support/processes/os-process.ts";
 import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
+import { PostgresServer } from "../../support/servers/postgres-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
 const PAGE = readFileSync("docs/strict-names.md", "utf8");
@@ -47,6 +48,7 @@ class Row implements AsyncDisposable {
     for (const [, name = "", value] of this.#variables.matchAll(/`(\w+)(?:=([^`]+))?`/g)) {
       if (name === "NATS_URL") this.#env[name] = await this.#startNats();
       else if (name === "REDIS_URLS") this.#env[name] = await this.#startRedis(value ?? "");
+      else if (name === "DATABASE_URL") this.#env[name] = this.#own(await PostgresServer.start()).url;
       else this.#env[name] = value ?? "";
     }
   }
@@ -91,6 +93,7 @@ test.concurrent.for([
   { start: "one [Redis]", isFirstNode: true },
   { start: "three [Redis]", isFirstNode: true },
   { start: "[JetStream]", isFirstNode: true },
+  { start: "[PostgreSQL]", isFirstNode: true },
 ])(
   "a killed holder's lock is free in the documented time: %o",
   async ({ start, isFirstNode }, { expect }) => {

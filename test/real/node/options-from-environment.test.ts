@@ -204,17 +204,43 @@ test.each(["jetstream", "redis"])("a program and the command line share strict n
   );
 });
 
-test.each([
+test.each<readonly [Record<string, string>, RegExp]>([
   [{ REDIS_URLS: "redis://:hunter2@127.0.0.1:1,redis://127.0.0.1:2" }, /REDIS_URLS.*odd number/],
   [{ ROLLCALL_LEASES: "redis", REDIS_URL: "redis://127.0.0.1:1" }, /but REDIS_URLS is not set/],
   [{ ROLLCALL_LEASES: "etcd" }, /ROLLCALL_LEASES/],
   [{ ROLLCALL_LEASES: "jetstream", ROLLCALL_LEASE_NAMESPACE: "a.b" }, /ROLLCALL_LEASE_NAMESPACE/],
   [{ REDIS_URLS: "redis://:hunter2%@127.0.0.1:1" }, /^REDIS_URLS.*Server 1 .* %25/],
   [{ REDIS_URLS: "127.0.0.1:1,127.0.0.1:2,:hunter2@127.0.0.1:1" }, /^REDIS_URLS.*127.0.0.1:1 twice/],
+  [{ ROLLCALL_LEASES: "postgres", DATABASE_URL: ' ""\r' }, /but DATABASE_URL is not set/],
+  ...[
+    "mysql://ann:hunter2@127.0.0.1:1/shop",
+    "host=127.0.0.1 port=1 password=hunter2",
+    '"postgres://ann:hunter2@127.0.0.1:1/shop',
+    "postgres://ann:hunter2@127.0.0.1:port/shop",
+    ...["/", "?", "#"].map((mark) => `postgres://127.0.0.1:1${mark}hunter2@127.0.0.1:1/shop`),
+  ].map((DATABASE_URL) => [{ ROLLCALL_LEASES: "postgres", DATABASE_URL }, /^DATABASE_URL .* %2F/] as const),
 ])("a node does not start with the unusable lease variables %j", async (variables, reason) => {
   const start = warningsOfStart(optionsFromEnvironment({ NATS_URL: server.url, ...variables }));
   await expect(start).rejects.toThrow(reason);
   await expect(start).rejects.not.toThrow("hunter2");
+});
+
+test.each([
+  "postgresql://ann:p@ss%2F@127.0.0.1:1/shop?sslmode=disable",
+  "postgres://[::1]:1?user=ann@example",
+  "postgres://ann@/shop?host=/nowhere",
+  "postgres://ann@127.0.0.1:1/shop?",
+  "postgres://ann@127.0.0.1:1/shop?&sslmode=disable",
+  "postgres://ann@127.0.0.1:1/shop?ssl-mode=disable",
+])("DATABASE_URL may be %s", (DATABASE_URL) => {
+  expect(readEnvironment({ ROLLCALL_LEASES: "postgres", DATABASE_URL }).postgres).toBe(DATABASE_URL);
+});
+
+test("DATABASE_URL alone changes nothing", async () => {
+  const variables = { ROLLCALL_BUS_PORT: `${await freePort()}`, DATABASE_URL: "mysql://127.0.0.1:1/shop" };
+  expect(readEnvironment(variables)).toMatchObject({ leases: undefined, postgres: undefined });
+  await using node = await startNode(optionsFromEnvironment(variables));
+  expect(await node.strictNames.withLock("job", () => "ran")).toBe("ran");
 });
 
 test("JetStream leases without NATS_URL name that variable", async () => {

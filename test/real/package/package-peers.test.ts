@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeAll, expect, test } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
+import { environmentOf } from "../../support/cli/command.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { PackedArchive } from "../../support/package/packed-archive.ts";
 
@@ -53,4 +54,25 @@ test.each([
     timeout: 60_000,
   });
   expect(stdout).toMatch(new RegExp(`^NOT_SUPPORTED .* Install ${wanted}`));
+});
+
+test("without pg, ROLLCALL_LEASES=postgres says what to install", async () => {
+  const { dependencies, optionalDependencies } = manifest;
+  const cwd = await archive.install(Object.keys({ ...dependencies, ...optionalDependencies }));
+  const env = environmentOf({
+    ROLLCALL_BUS_PORT: `${await freePort()}`,
+    ROLLCALL_LEASES: "postgres",
+    DATABASE_URL: `postgres://127.0.0.1:${await freePort()}/shop`,
+  });
+  const program = 'import("rollcall").then((it) => it.startNode(it.optionsFromEnvironment()))';
+  const command = join(cwd, "node_modules/rollcall/dist/cli/main.js");
+  for (const words of [
+    ["-e", program],
+    [command, "whereis", "job", "--strict"],
+    [command, "doctor"],
+  ]) {
+    const ended = await run(process.execPath, words, { cwd, env, timeout: 60_000 }).catch((error) => error);
+    expect(ended.code, words.join(" ")).toBeGreaterThan(0);
+    expect(ended.stdout + ended.stderr).toContain("Run npm install pg.");
+  }
 });

@@ -451,6 +451,7 @@ describe.concurrent("programs that use the installed package", () => {
   test.each([
     ["redis", () => redis.url],
     ["jetstream", () => nats.url],
+    ["postgres", () => postgres.url],
   ])("the installed package grants a lease to one holder at a time (%s)", async (kind, address) => {
     const result = await node("leases.mjs", nats.url, kind, address());
     expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });

@@ -2,7 +2,7 @@ import { shippedProgram } from "../../programs/program.ts";
 import { OsProcess } from "../processes/os-process.ts";
 
 /** Environment variables of the test run that must not leak into the commands under test. */
-const FOREIGN = /^(?:ROLLCALL_|NATS_|REDIS_URLS$|LOG_LEVEL$)/;
+const FOREIGN = /^(?:ROLLCALL_|NATS_|REDIS_URLS$|DATABASE_URL$|LOG_LEVEL$)/;
 
 export type Variables = Readonly<Record<string, string>>;
 

@@ -8,7 +8,7 @@ import { placeFor, ServerProcess } from "./server-process.ts";
 
 /** A real PgBouncer in transaction mode, on a loopback port. */
 export class PgBouncer extends ServerProcess {
-  static async start(postgres: PostgresServer): Promise<PgBouncer> {
+  static async start(postgres: Pick<PostgresServer, "port">): Promise<PgBouncer> {
     const server = new PgBouncer(await placeFor("pgbouncer"));
     await writeFile(join(server.directory, "users"), '"rollcall" ""\n');
     return server.begin(`postgres = host=127.0.0.1 port=${postgres.port}`);
@@ -35,6 +35,8 @@ export class PgBouncer extends ServerProcess {
       // Fewer sessions than clients, taken in turn, so that a client's statements run in different ones.
       "default_pool_size = 3",
       "server_round_robin = 1",
+      // The default of 15 s would outlast the outages of a test.
+      "server_login_retry = 0.2",
       "[databases]",
       databases,
     ];

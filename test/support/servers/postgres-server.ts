@@ -2,6 +2,7 @@
 
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Client } from "pg";
@@ -28,6 +29,17 @@ export class PostgresServer extends ServerProcess {
     return server.begin(config);
   }
 
+  /** Starts a standby from a copy of this server. It gets no later changes, like one whose replication lags. */
+  async startStandby(config?: string): Promise<PostgresServer> {
+    const standby = new PostgresServer(await placeFor("postgres"));
+    if (isRoot()) await run("chown", ["postgres:", standby.directory]);
+    const options = ["-d", this.url, "-D", standby.#data, "--checkpoint=fast", "--no-sync"];
+    const [program, ...words] = asUser(programOf("pg_basebackup"), ...options);
+    await run(program, words, { cwd: standby.directory });
+    await writeFile(join(standby.#data, "standby.signal"), "");
+    return standby.begin(config);
+  }
+
   private constructor(place: ServerPlace) {
     super(place);
   }
@@ -37,8 +49,12 @@ export class PostgresServer extends ServerProcess {
   }
 
   /** Runs a query on a new connection. */
-  async ask(text: string, values: unknown[] = []): Promise<readonly Readonly<Record<string, unknown>>[]> {
-    const client = new Client({ connectionString: this.url });
+  async ask(
+    text: string,
+    values: unknown[] = [],
+    url = this.url,
+  ): Promise<readonly Readonly<Record<string, unknown>>[]> {
+    const client = new Client({ connectionString: url });
     client.on("error", () => undefined);
     try {
       await client.connect();
@@ -116,7 +132,10 @@ function asUser(program: string, ...words: readonly string[]): readonly [string,
   return [first, ...rest, ...words];
 }
 
+/** `POSTGRES_BIN` chooses another installation than Debian's newest. */
 function programOf(name: string): string {
+  const { POSTGRES_BIN } = process.env;
+  if (POSTGRES_BIN) return join(POSTGRES_BIN, name);
   const versions = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];
   const newest = versions.sort((one, other) => Number(other) - Number(one))[0];
   return newest === undefined ? name : join(VERSIONS, newest, "bin", name);

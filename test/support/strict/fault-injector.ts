@@ -2,7 +2,7 @@ import { fraction, type Random } from "../../../src/kernel/random.ts";
 import { pause } from "../eventually.ts";
 import type { ServerProcess } from "../servers/server-process.ts";
 import type { Worker } from "../worker/worker-client.ts";
-import type { NodeFault, ServerFault, StormFixture } from "./storm-fixture.ts";
+import type { NodeFault, NodeStormFixture, ServerFault, StormFixture } from "./storm-fixture.ts";
 
 export interface FaultInjectorOptions {
   readonly random: Random;
@@ -12,13 +12,13 @@ export interface FaultInjectorOptions {
 
 /** Randomly kills and suspends lease servers and nodes. At most one server and one node are down at a time. */
 export class FaultInjector {
-  readonly #fixture: StormFixture;
+  readonly #fixture: StormFixture | NodeStormFixture;
   readonly #options: FaultInjectorOptions;
   readonly #faults = new Map<string, number>();
   #endsAtMs = 0;
   #runs = 0;
 
-  constructor(fixture: StormFixture, options: FaultInjectorOptions) {
+  constructor(fixture: StormFixture | NodeStormFixture, options: FaultInjectorOptions) {
     this.#fixture = fixture;
     this.#options = options;
   }
@@ -44,6 +44,7 @@ export class FaultInjector {
   }
 
   async #injectServerFaults(random: Random): Promise<void> {
+    if (!("serverFaults" in this.#fixture)) return;
     const { serverFaults, times } = this.#fixture;
     const faults = shuffledForEver(serverFaults, random);
     for (;;) {

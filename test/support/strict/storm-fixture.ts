@@ -26,6 +26,14 @@ export type ServerFault = "server killed" | "server stopped" | "leader killed" |
 /** `stopped` suspends a node for longer than a lease TTL, and `paused` for less. */
 export type NodeFault = "node killed" | "node stopped" | "node paused";
 
+/** The part of a fixture that faults of nodes need. */
+export type NodeStormFixture = Pick<
+  StormFixture,
+  "cluster" | "namesHeldBeforeFault" | "nodeFaults" | "settings"
+> & {
+  readonly times: Pick<StormTimes, "betweenNodes" | "nodePaused" | "nodeStopped">;
+};
+
 /** The fixture of a random fault test: lease servers, three workers, and the faults to inject. */
 export interface StormFixture extends LeaseFixture {
   readonly times: StormTimes;

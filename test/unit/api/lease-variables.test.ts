@@ -3,6 +3,7 @@ import { type LEASE_VARIABLES, leasesOf, readLeaseVariables } from "../../../src
 
 const values: Record<string, string> = {
   REDIS_URLS: "redis://a,redis://b,redis://c",
+  DATABASE_URL: "postgres://a/shop",
   ROLLCALL_LEASE_TTL_MS: "7000",
   ROLLCALL_LEASE_NAMESPACE: "shop",
   ROLLCALL_LEASE_REPLICAS: "5",
@@ -10,8 +11,8 @@ const values: Record<string, string> = {
   ROLLCALL_LEASE_ACCEPT_REPLICAS: "true",
 } satisfies Record<Exclude<keyof typeof LEASE_VARIABLES, "ROLLCALL_LEASES">, string>;
 
-const read = () =>
-  readLeaseVariables((name) => values[name], {
+const read = (kind?: string) =>
+  readLeaseVariables((name) => (name === "ROLLCALL_LEASES" ? kind : values[name]), {
     nats: ["nats://a"],
     natsLogin: { credentialsFile: "shop.creds" },
   });
@@ -25,6 +26,12 @@ test("the Redis driver gets all its variables", () => {
     namespace: "shop",
     acceptReplicas: true,
   });
+});
+
+test("the PostgreSQL driver gets all its variables", () => {
+  const postgresLeases = vi.fn();
+  leasesOf(read("postgres"), { postgresLeases });
+  expect(postgresLeases).toHaveBeenCalledWith("postgres://a/shop", { ttlMs: 7_000, namespace: "shop" });
 });
 
 test("the JetStream driver gets all its variables", () => {

@@ -5,7 +5,8 @@ import { HIDDEN } from "../../../kernel/errors/describe-value.ts";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { MAX_SERVERS } from "../../../lease/limits.ts";
-import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../../lease/settings.ts";
+import { EXPECTED_LEASE_OPTIONS, LEASE_OPTIONS, leaseSettingsOf } from "../../../lease/options.ts";
+import type { LeaseSettings } from "../../../lease/settings.ts";
 import { type RedisAddress, readRedisAddress } from "../client/address.ts";
 
 /**
@@ -46,23 +47,16 @@ export interface RedisLeasesSettings {
 
 const FUNCTION_NAME = "redisLeases";
 const DEFAULT_NAMESPACE = "default";
-const NAMESPACE = /^[A-Za-z0-9._-]{1,64}$/;
 const EXPECTED_SERVERS = `an odd number of servers (up to ${MAX_SERVERS}), such as "redis://127.0.0.1:6379"`;
 
 const EXPECTED = {
-  ttlMs: "a whole number of milliseconds from 50 to 600000",
-  clockRateBound: "a number from 0 to 0.2",
-  serverStepMs: "a whole number of milliseconds from 0",
-  namespace: "1 to 64 letters, digits, dots, dashes and underscores",
+  ...EXPECTED_LEASE_OPTIONS,
   acceptReplicas: "true or false",
   tls: "an object with options of node:tls",
 };
 
 const schema: z.ZodType<RedisLeasesOptions> = z.strictObject({
-  ttlMs: z.int().optional(),
-  clockRateBound: z.number().optional(),
-  serverStepMs: z.int().optional(),
-  namespace: z.string().regex(NAMESPACE).optional(),
+  ...LEASE_OPTIONS,
   acceptReplicas: z.boolean().optional(),
   tls: z.custom<ConnectionOptions>(isRecord).optional(),
 });
@@ -75,12 +69,7 @@ export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesS
     namespace = DEFAULT_NAMESPACE,
     ...given
   } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
-  const lease = {
-    ttlMs: given.ttlMs ?? DEFAULT_LEASE_SETTINGS.ttlMs,
-    clockRateBound: given.clockRateBound ?? DEFAULT_LEASE_SETTINGS.clockRateBound,
-    serverStepMs: given.serverStepMs ?? DEFAULT_LEASE_SETTINGS.serverStepMs,
-  };
-  leaseTimes(lease);
+  const lease = leaseSettingsOf(given);
   if (tls !== undefined && !addresses.some((address) => address.tls)) {
     const message = `${FUNCTION_NAME}.tls has no effect, because no server starts with rediss://.`;
     throw new InvalidArgumentError(`${FUNCTION_NAME}.tls`, "(hidden)", "left out", message);

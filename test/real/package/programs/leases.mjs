@@ -7,6 +7,7 @@ const ttlMs = 5_000;
 const LEASES = {
   redis: async () => (await import("rollcall/redis")).redisLeases([address], { ttlMs }),
   jetstream: async () => (await import("rollcall/jetstream")).jetstreamLeases({ servers: address, ttlMs }),
+  postgres: async () => (await import("rollcall/postgres")).postgresLeases(address, { ttlMs }),
 };
 
 const start = async (name) =>

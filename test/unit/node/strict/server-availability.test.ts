@@ -79,6 +79,22 @@ test.each([
   },
 );
 
+test.each([
+  [1_500, 0],
+  [4_000, 1],
+])("a login to PostgreSQL that takes %i ms logs %i warnings", async (loginMs, count) => {
+  const { shells, start, store } = setUp("distant database", 1);
+  const open = (options: LeaseOpenOptions) => {
+    options.onConnecting?.(0);
+    shells.clock.after(loginMs, () => options.onConnected(0));
+    return store.open({ ...options, onConnected: () => undefined });
+  };
+  const { servers, settings } = store;
+  const node = await start("a", { leases: { kind: "postgres", servers, settings, open } });
+  await shells.until(node.strictNames.register("x", node.spawn()));
+  expect(shells.log.filter(({ level }) => level === "warn")).toHaveLength(count);
+});
+
 test("waiting for a lease-backed name times out after three lease TTLs by default", async () => {
   const { cutAll, shells, start } = setUp("defaults");
   const [a, b] = [await start("a"), await start("b", { limits: { registerMs: 1_000 } })];

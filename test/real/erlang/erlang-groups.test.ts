@@ -169,7 +169,7 @@ test("calling all members of a process group collects the replies, and the reaso
   await c.node.join("asked", hangs);
   await agree(all, (worker) => worker.node.countMembers("asked"), 3);
   const { replies, failures } = await b.node.multicall({ group: "asked" }, "how much", { timeoutMs: 500 });
-  expect(replies).toStrictEqual([{ pid: answers, value: "how much" }]);
+  expect(replies).toStrictEqual([{ pid: answers, value: "how much", meta: undefined }]);
   expect(failures.length).toBe(2);
   expect(failures.find(({ to }) => to === throws)?.error).toMatchObject({
     code: "CALL_FAILED",

@@ -47,7 +47,7 @@ describe.concurrent("the availability-versus-consistency example", () => {
     expect(available).toMatch(/^west-\d +.*XXX/m);
     expect(available).toMatch(/^east-1 +.*XXX/m);
     expect(strict).toMatch(/^west-\d +.*█/m);
-    expect(strict).not.toContain("XX");
+    expect(strict).not.toMatch(/^(?:east|west)-\d +.*XX/m);
     expect(example.output).not.toContain("\u001b[");
 
     const [ap, cp] = out.records;

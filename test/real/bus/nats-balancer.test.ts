@@ -54,7 +54,9 @@ test.each([
   await using _other = await NatsServer.start({
     config: `${advertise}\ncluster { name: c, listen: "127.0.0.1:-1", routes: ["nats://${route}"] }`,
   });
-  await eventually(async () => (await firstResponse(server.port))?.includes(`:${unreachable.port}`) === true);
+  // The greeting has the advertised port from the start, but lists the address only once the route has formed.
+  const listed = `"connect_urls":["127.0.0.1:${unreachable.port}"`;
+  await eventually(async () => (await firstResponse(server.port))?.includes(listed) === true);
   await using balancer = await TcpProxy.start(server.port);
   await using closing = await TcpProxy.start(server.port);
   closing.cut();

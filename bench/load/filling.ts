@@ -13,8 +13,9 @@ export function fillNames(
   count: number,
   nameOf: (item: number) => string,
   holderOf: (item: number) => Process,
+  metaOf?: (item: number) => unknown,
 ): Promise<void> {
   return sendInLanes(count, IN_FLIGHT, (item) =>
-    node.names.register(nameOf(item), holderOf(item), { timeoutMs: PATIENCE_MS }),
+    node.names.register(nameOf(item), holderOf(item), { meta: metaOf?.(item), timeoutMs: PATIENCE_MS }),
   );
 }

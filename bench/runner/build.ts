@@ -11,6 +11,7 @@ export interface Build extends Disposable {
   readonly worker: string;
   readonly growthWorker: string;
   readonly loadWorker: string;
+  readonly everydayWorker: string;
 }
 
 /**
@@ -26,6 +27,7 @@ export function buildWorkers(): Build {
     worker: join(compiled.folder, "bench", "worker.js"),
     growthWorker: join(compiled.folder, "bench", "growth", "worker.js"),
     loadWorker: join(compiled.folder, "bench", "growth", "load", "worker.js"),
+    everydayWorker: join(compiled.folder, "bench", "everyday", "worker.js"),
     [Symbol.dispose]: () => compiled[Symbol.dispose](),
   };
 }

@@ -83,7 +83,7 @@ export interface BusConnection {
   /** The id of the server that this connection currently uses. Two nodes with the same id share a server. */
   readonly serverId: string;
   /** The name by which `queryServer` selects that server. */
-  readonly serverName?: string;
+  readonly serverName?: string | undefined;
   /** Starts at 1 and increases with each reconnect. */
   readonly epoch: number;
   readonly connected: boolean;

@@ -49,8 +49,8 @@ interface BrokerOptions {
 }
 
 /**
- * A message broker for the subset of core NATS that the nodes of one machine need: publish and subscribe with wildcards, queue
- * groups, headers and "no responders". It admits only clients with its key, and has no clustering or persistence.
+ * A message broker for the subset of core NATS that the nodes of one machine need: publish and subscribe with wildcards,
+ * and "no responders". It admits only clients with its key, never echoes their messages, and has no clustering or persistence.
  */
 export class Broker {
   readonly #options: BrokerOptions;
@@ -60,10 +60,9 @@ export class Broker {
   readonly #unproven = new Map<Session, object>();
   /** Number of connections per client name. A disconnect advisory is sent when the last one ends. */
   readonly #names = new Map<string, number>();
-  #dirty: Session[] = [];
-  readonly #dirtySet = new Set<Session>();
+  /** The clients that have output to flush. */
+  readonly #dirty = new Set<Session>();
   #lastClient = 0;
-  #roundRobin = 0;
   #closing = false;
   #onSuccessor: (answer: Uint8Array) => void = () => undefined;
 
@@ -72,41 +71,20 @@ export class Broker {
     options.server.on("connection", (socket) => this.#accept(socket));
   }
 
-  publish(
-    from: Session | undefined,
-    subject: string,
-    reply: string | undefined,
-    headerBytes: number,
-    body: Buffer,
-  ): void {
+  publish(from: Session | undefined, subject: string, reply: string | undefined, body: Buffer): void {
     const { service } = this.#options;
     if (subject === service?.subject || subject === CANDIDATES_SUBJECT) {
-      const data = headerBytes > 0 ? body.subarray(headerBytes) : body;
-      if (subject === CANDIDATES_SUBJECT) this.#onSuccessor(data);
-      else if (service !== undefined) this.#answer(service, data);
+      if (subject === CANDIDATES_SUBJECT) this.#onSuccessor(body);
+      else if (service !== undefined) this.#answer(service, body);
       return;
     }
     let wasDelivered = false;
-    let queues: Map<string, Subscription[]> | undefined;
-    for (const subscription of this.#subscribers.match(subject)) {
-      if (subscription.session === from && !from.echo) continue;
+    for (const { session, sid } of this.#subscribers.match(subject)) {
+      if (session === from) continue;
       wasDelivered = true;
-      if (subscription.queue === undefined) {
-        subscription.session.deliver(subscription, subject, reply, headerBytes, body);
-      } else {
-        queues ??= new Map();
-        const members = queues.get(subscription.queue);
-        if (members === undefined) queues.set(subscription.queue, [subscription]);
-        else members.push(subscription);
-      }
+      session.deliver(sid, subject, reply, body);
     }
-    for (const members of queues?.values() ?? []) {
-      this.#roundRobin += 1;
-      const chosen = members[this.#roundRobin % members.length];
-      chosen?.session.deliver(chosen, subject, reply, headerBytes, body);
-    }
-    if (!wasDelivered && reply !== undefined && from?.noResponders === true)
-      this.#sendNoResponders(from, reply);
+    if (!wasDelivered && reply !== undefined && from !== undefined) this.#sendNoResponders(from, reply);
   }
 
   add(subscription: Subscription): void {
@@ -124,9 +102,7 @@ export class Broker {
 
   /** Marks the client as having output to flush at the end of the turn. */
   markDirty(session: Session): void {
-    if (this.#dirtySet.has(session)) return;
-    this.#dirtySet.add(session);
-    this.#dirty.push(session);
+    this.#dirty.add(session);
   }
 
   /** True if only the broker may publish to this subject. */
@@ -252,13 +228,11 @@ export class Broker {
 
   /** Sends the output caused by one incoming chunk, in one write per affected client. */
   #flush(): void {
-    const touched = this.#dirty;
-    if (touched.length === 0) return;
-    this.#dirty = [];
-    this.#dirtySet.clear();
-    for (const session of touched) session.flush();
-    // Disconnecting a slow client may have produced an advisory.
-    this.#flush();
+    // The loop also visits the receivers of an advisory that disconnecting a slow client produces.
+    for (const session of this.#dirty) {
+      this.#dirty.delete(session);
+      session.flush();
+    }
   }
 
   #answer(service: HostService, request: Uint8Array): void {
@@ -268,7 +242,7 @@ export class Broker {
   }
 
   #publishOwn(subject: string, data: Uint8Array): void {
-    this.publish(undefined, subject, undefined, 0, Buffer.from(data));
+    this.publish(undefined, subject, undefined, Buffer.from(data));
   }
 
   #sendNoResponders(from: Session, reply: string): void {

@@ -10,21 +10,12 @@ import type { BrokerLimits } from "./limits.ts";
 export interface Subscription {
   readonly session: Session;
   readonly subject: string;
-  readonly queue: string | undefined;
   readonly sid: string;
-  delivered: number;
-  /** The number of deliveries after which the subscription ends, if the client set one. */
-  max: number | undefined;
 }
 
-/** A valid subscription subject: no empty token, and `>` only as the last token. Non-ASCII bytes are not checked. */
-const SUBSCRIBABLE = /^(?:(?!>\.)[^.]+\.)*[^.]+$/;
-const PUBLISHABLE = /^[^.]+(?:\.[^.]+)*$/;
-/** Publishing to a subject with wildcards is allowed, but a pedantic client gets a warning. */
-const HAS_WILDCARD = /(?:^|\.)[*>](?:\.|$)/;
 const NO_RESPONDERS = "NATS/1.0 503\r\n\r\n";
 
-/** One client of the broker: its options, subscriptions and output buffer. */
+/** One client of the broker: its name, subscriptions and output buffer. */
 export class Session implements CommandSink {
   readonly #broker: Broker;
   readonly #socket: Socket;
@@ -35,11 +26,6 @@ export class Session implements CommandSink {
   /** Undefined once the client has proved the key. */
   #challenge: Challenge | undefined;
   #name = "";
-  #echo = true;
-  #verbose = false;
-  #pedantic = true;
-  #headers = false;
-  #noResponders = false;
   #ended = false;
 
   constructor(broker: Broker, socket: Socket, limits: BrokerLimits, challenge: Challenge) {
@@ -56,14 +42,6 @@ export class Session implements CommandSink {
 
   get awaitsProof(): boolean {
     return this.#challenge !== undefined;
-  }
-
-  get echo(): boolean {
-    return this.#echo;
-  }
-
-  get noResponders(): boolean {
-    return this.#noResponders;
   }
 
   sendInfo(info: object): void {
@@ -114,26 +92,12 @@ export class Session implements CommandSink {
     return left;
   }
 
-  deliver(
-    subscription: Subscription,
-    subject: string,
-    reply: string | undefined,
-    headerBytes: number,
-    body: Buffer,
-  ): void {
+  deliver(sid: string, subject: string, reply: string | undefined, body: Buffer): void {
     if (this.#ended) return;
     const answer = reply === undefined ? "" : `${reply} `;
-    if (headerBytes > 0 && this.#headers) {
-      this.#outbox.line(`HMSG ${subject} ${subscription.sid} ${answer}${headerBytes} ${body.length}\r\n`);
-      this.#outbox.body(body);
-    } else {
-      const plain = headerBytes > 0 ? body.subarray(headerBytes) : body;
-      this.#outbox.line(`MSG ${subject} ${subscription.sid} ${answer}${plain.length}\r\n`);
-      this.#outbox.body(plain);
-    }
+    this.#outbox.line(`MSG ${subject} ${sid} ${answer}${body.length}\r\n`);
+    this.#outbox.body(body);
     this.#broker.markDirty(this);
-    subscription.delivered += 1;
-    if (subscription.delivered === subscription.max) this.#remove(subscription);
     // The messages of a single turn can exceed the limit if a client has many subscriptions to one subject.
     if (this.#outbox.length > this.#limits.pendingBytes) this.#dropSlowClient(this.#outbox.length);
   }
@@ -158,65 +122,39 @@ export class Session implements CommandSink {
       else if (this.#broker.admit(this, proof)) this.#challenge = undefined;
       return;
     }
-    const { name, echo, verbose, pedantic, headers, no_responders } = looseFields<
-      "name" | "echo" | "verbose" | "pedantic" | "headers" | "no_responders"
-    >(options);
-    this.#echo = echo !== false;
-    this.#verbose = verbose === true;
-    this.#pedantic = pedantic !== false;
-    this.#headers = headers === true;
-    this.#noResponders = headers === true && no_responders === true;
+    const { name } = looseFields<"name">(options);
     if (typeof name === "string" && name !== this.#name) {
       this.#broker.rename(this, name);
       this.#name = name;
     }
-    this.#acknowledge();
   }
 
   onPing(): void {
     this.#sendLine("PONG");
   }
 
-  onSubscribe(subject: string, queue: string | undefined, sid: string): void {
-    if (!SUBSCRIBABLE.test(subject)) {
-      this.#sendLine("-ERR 'Invalid Subject'");
-      return;
-    }
+  onSubscribe(subject: string, sid: string): void {
     // A reconnecting client may send a subscription twice: once from its subscription list, once from its output queue.
-    if (this.#subscriptions.has(sid)) {
-      this.#acknowledge();
-      return;
-    }
+    if (this.#subscriptions.has(sid)) return;
     if (this.#subscriptions.size >= this.#limits.subscriptionsPerClient) {
       this.refuse("maximum subscriptions exceeded");
       return;
     }
-    const subscription: Subscription = { session: this, subject, queue, sid, delivered: 0, max: undefined };
+    const subscription: Subscription = { session: this, subject, sid };
     this.#subscriptions.set(sid, subscription);
     this.#broker.add(subscription);
-    this.#acknowledge();
   }
 
-  onUnsubscribe(sid: string, max: number | undefined): void {
+  onUnsubscribe(sid: string): void {
     const subscription = this.#subscriptions.get(sid);
-    if (subscription !== undefined) {
-      if (max === undefined || max === 0 || subscription.delivered >= max) this.#remove(subscription);
-      else subscription.max = max;
-    }
-    this.#acknowledge();
+    this.#subscriptions.delete(sid);
+    if (subscription !== undefined) this.#broker.remove(subscription);
   }
 
-  onPublish(subject: string, reply: string | undefined, headerBytes: number, body: Buffer): void {
-    const isPublishable = PUBLISHABLE.test(subject);
-    if (this.#pedantic && (!isPublishable || HAS_WILDCARD.test(subject)))
-      this.#sendLine("-ERR 'Invalid Publish Subject'");
-    if (!isPublishable) return;
-    if (this.#broker.isReserved(subject)) {
+  onPublish(subject: string, reply: string | undefined, body: Buffer): void {
+    if (this.#broker.isReserved(subject))
       this.#sendLine(`-ERR 'Permissions Violation for Publish to "${subject}"'`);
-      return;
-    }
-    this.#broker.publish(this, subject, reply, headerBytes, body);
-    this.#acknowledge();
+    else this.#broker.publish(this, subject, reply, body);
   }
 
   #dropSlowClient(pendingBytes: number): void {
@@ -227,15 +165,6 @@ export class Session implements CommandSink {
   #end(): void {
     this.#ended = true;
     this.#parser.close();
-  }
-
-  #remove(subscription: Subscription): void {
-    this.#subscriptions.delete(subscription.sid);
-    this.#broker.remove(subscription);
-  }
-
-  #acknowledge(): void {
-    if (this.#verbose) this.#sendLine("+OK");
   }
 
   #sendLine(line: string): void {

@@ -42,7 +42,20 @@ const QUERY_PREFIX = "Q";
 const NO_RESPONDERS = 503;
 const EMPTY_PAYLOAD = new Uint8Array(0);
 
-export interface NatsLinkSettings {
+/** What the embedded bus adds to the connection of a node that may host its broker. */
+export interface EmbeddedHooks {
+  /** Called when the client loses its connection or retries, so that this node can start a broker if needed. */
+  onDown(): void;
+  onUp(info: NatsServerInfo): void;
+  /** Returns how long the client should wait before its next connection attempt. */
+  redialDelayMs(): number;
+  /** Called when the connection begins to close. */
+  stop(): void;
+  /** Called after the client has closed, because until then the broker must take its pending messages. */
+  closeBroker(): Promise<void>;
+}
+
+interface NatsLinkSettings {
   /** True if Rollcall created the client and must close it. A user's client is left as it was. */
   readonly ownsClient: boolean;
   /** Reports the client's connection events until the returned function is called. */
@@ -51,11 +64,10 @@ export interface NatsLinkSettings {
   readonly inbox: string;
   /** The subject of disconnect advisories, in the format of the server's `$SYS.ACCOUNT.*.DISCONNECT`. */
   readonly advisories?: string | undefined;
-  /** Called when the client loses its connection or retries, so that the embedded bus can start a broker if needed. */
-  readonly onDown?: (() => void) | undefined;
+  /** The embedded broker is the only server and answers no queries. */
+  readonly embedded?: EmbeddedHooks | undefined;
   /** Called periodically while there is no connection. */
   readonly onStillDown?: (() => void) | undefined;
-  readonly onUp?: ((info: NatsServerInfo) => void) | undefined;
   readonly connectAgain?: BusConnection["connectAgain"];
 }
 
@@ -130,8 +142,8 @@ export class NatsBusConnection implements BusConnection {
     return this.#info.server_id;
   }
 
-  get serverName(): string {
-    return this.#info.server_name;
+  get serverName(): string | undefined {
+    return this.#settings.embedded ? undefined : this.#info.server_name;
   }
 
   get epoch(): number {
@@ -177,7 +189,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   failOverIfSilent(silentMs: number): void {
-    if (this.#isUp()) this.#client.failOverIfSilent?.(silentMs);
+    if (this.#isUp() && !this.#settings.embedded) this.#client.failOverIfSilent?.(silentMs);
   }
 
   probe(subject: string): boolean {
@@ -189,7 +201,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   queryServer(serverName: string, subject: string): void {
-    if (!this.#isUp() || this.#queryRefusedInEpoch === this.#epoch) return;
+    if (!this.#isUp() || this.#settings.embedded || this.#queryRefusedInEpoch === this.#epoch) return;
     const reply = `${this.#settings.inbox}.${QUERY_PREFIX}${this.#queries.add(subject)}`;
     this.#tryPublish(CONNECTIONS_SUBJECT, encodeQuery(serverName, subject), { reply });
   }
@@ -307,7 +319,7 @@ export class NatsBusConnection implements BusConnection {
       case "dropped":
       case "dialing":
         this.#dropped();
-        this.#settings.onDown?.();
+        this.#settings.embedded?.onDown();
         return;
       case "reconnected": {
         const info = this.#client.info;
@@ -406,7 +418,7 @@ export class NatsBusConnection implements BusConnection {
     this.#permissions.onReconnect();
     void this.#roundTrip();
     this.#options.onStatus({ kind: "connected", epoch: this.#epoch, serverId: info.server_id });
-    if (!this.#ended) this.#settings.onUp?.(info);
+    if (!this.#ended) this.#settings.embedded?.onUp(info);
     this.#wakeWaiting();
   }
 
@@ -428,19 +440,12 @@ export class NatsBusConnection implements BusConnection {
 
   #flush(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const settle = (): void => void this.#flushes.delete(reject);
       // The client's own promise may hang on a stale connection, so a disconnect rejects this one immediately.
       this.#flushes.add(reject);
-      this.#client.flush().then(
-        () => {
-          settle();
-          resolve();
-        },
-        (cause: unknown) => {
-          settle();
-          reject(new BusClosedError(FLUSH_LOST, { cause }));
-        },
-      );
+      void this.#client
+        .flush()
+        .then(resolve, (cause: unknown) => reject(new BusClosedError(FLUSH_LOST, { cause })))
+        .then(() => this.#flushes.delete(reject));
     });
   }
 
@@ -464,6 +469,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   async #shutDown(): Promise<void> {
+    this.#settings.embedded?.stop();
     const wasUp = this.#isUp();
     this.#ended = true;
     this.#cancelRecheck();
@@ -478,6 +484,7 @@ export class NatsBusConnection implements BusConnection {
     this.#stopFollowing();
     if (this.#settings.ownsClient) await this.#client.close();
     else this.#permissions.subscriptions.removeAll();
+    await this.#settings.embedded?.closeBroker();
   }
 
   #rejectFlushes(): void {

@@ -18,39 +18,26 @@ import { untilAborted } from "../../kernel/time/clock.ts";
 import { isRecord, looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { BusConnectOptions } from "../port.ts";
 import { BuiltInNatsClient } from "./built-in-client.ts";
-import { NatsBusConnection, type NatsLinkSettings } from "./connection.ts";
+import { type EmbeddedHooks, NatsBusConnection } from "./connection.ts";
 import type { MutualLogin } from "./link.ts";
 
 interface DialOptions {
   readonly settings: NatsSettings;
-  readonly link?: Pick<NatsLinkSettings, "onDown" | "onUp">;
+  readonly embedded?: EmbeddedHooks;
   readonly beside?: BuiltInNatsClient;
   readonly mutualLogin?: MutualLogin;
-  readonly redialDelayMs?: () => number;
   /** Ping interval for tests, which cannot wait 15 s for a silent server to time out. */
   readonly pingMs?: number;
 }
 
 /** Opens the first connection. Releases all resources if it fails or is aborted. */
 export async function dial(plan: DialOptions, options: BusConnectOptions): Promise<NatsBusConnection> {
-  const { beside, settings, redialDelayMs, pingMs } = plan;
+  const { embedded, settings } = plan;
   const { clientName, clock, pingServers, random, signal = new AbortController().signal } = options;
   signal.throwIfAborted();
   const inbox = `${settings.inboxPrefix}.${randomId(random)}`;
   const client = await BuiltInNatsClient.connect(
-    {
-      settings,
-      clientName,
-      clock,
-      random: random.fork("dials"),
-      inbox,
-      pingServers,
-      beside,
-      isEmbedded: plan.link !== undefined,
-      mutualLogin: plan.mutualLogin,
-      redialDelayMs,
-      pingMs,
-    },
+    { ...plan, clientName, clock, random: random.fork("dials"), inbox, pingServers },
     signal,
   ).catch((cause: unknown) => {
     signal.throwIfAborted();
@@ -66,11 +53,11 @@ export async function dial(plan: DialOptions, options: BusConnectOptions): Promi
     follow: (take) => client.follow(take),
     inbox,
     advisories: settings.advisories,
-    // The embedded broker, which sets `link`, never pauses a sender, so a second connection would not help there.
-    ...(plan.link ?? {
-      connectAgain: (again) =>
-        dial({ ...plan, beside: client, settings: { ...settings, advisories: undefined } }, again),
-    }),
+    embedded,
+    // The embedded broker never pauses a sender, so a second connection would not help there.
+    connectAgain: embedded
+      ? undefined
+      : (again) => dial({ ...plan, beside: client, settings: { ...settings, advisories: undefined } }, again),
   });
 }
 

@@ -14,45 +14,31 @@ function recorder(): { sink: CommandSink; commands: Command[] } {
       onPing: () => void commands.push(["ping"]),
       onSubscribe: (...fields) => void commands.push(["sub", ...fields]),
       onUnsubscribe: (...fields) => void commands.push(["unsub", ...fields]),
-      onPublish: (subject, reply, headerBytes, body) => {
-        commands.push(["pub", subject, reply, headerBytes, body.toString("latin1")]);
+      onPublish: (subject, reply, body) => {
+        commands.push(["pub", subject, reply, body.toString("latin1")]);
       },
     },
   };
 }
 
 const word = fc.stringMatching(/^[a-zA-Z0-9_$*>.-]{1,12}$/);
-const blank = fc.constantFrom(" ", "\t", "  ");
 const lineEnd = fc.constantFrom("\r\n", "\n");
 const payload = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
-const either = (name: string): fc.Arbitrary<string> => fc.constantFrom(name, name.toLowerCase());
 
 /** A command in wire format, and its expected parse result. */
 const command: fc.Arbitrary<{ wire: string; read: Command | undefined }> = fc.oneof(
-  fc.tuple(either("PING"), lineEnd).map(([name, end]) => ({ wire: `${name}${end}`, read: ["ping"] })),
-  fc.tuple(either("PONG"), lineEnd).map(([name, end]) => ({ wire: `${name}${end}`, read: undefined })),
+  lineEnd.map((end) => ({ wire: `PING${end}`, read: ["ping"] })),
+  lineEnd.map((end) => ({ wire: `PONG${end}`, read: undefined })),
   fc
-    .tuple(either("SUB"), blank, word, fc.option(word, { nil: undefined }), word, lineEnd)
-    .map(([name, gap, subject, queue, sid, end]) => ({
-      wire: `${name}${gap}${subject}${gap}${queue === undefined ? "" : `${queue}${gap}`}${sid}${end}`,
-      read: ["sub", subject, queue, sid],
-    })),
+    .tuple(word, word, lineEnd)
+    .map(([subject, sid, end]) => ({ wire: `SUB ${subject} ${sid}${end}`, read: ["sub", subject, sid] })),
+  fc.tuple(word, lineEnd).map(([sid, end]) => ({ wire: `UNSUB ${sid}${end}`, read: ["unsub", sid] })),
   fc
-    .tuple(either("UNSUB"), blank, word, fc.option(fc.nat(1_000), { nil: undefined }), lineEnd)
-    .map(([name, gap, sid, max, end]) => ({
-      wire: `${name}${gap}${sid}${max === undefined ? "" : `${gap}${max}`}${end}`,
-      read: ["unsub", sid, max],
+    .tuple(word, fc.option(word, { nil: undefined }), payload, lineEnd)
+    .map(([subject, reply, body, end]) => ({
+      wire: `PUB ${subject} ${reply === undefined ? "" : `${reply} `}${body.length}${end}${body}\r\n`,
+      read: ["pub", subject, reply, body],
     })),
-  fc
-    .tuple(either("PUB"), blank, word, fc.option(word, { nil: undefined }), payload, lineEnd)
-    .map(([name, gap, subject, reply, body, end]) => ({
-      wire: `${name}${gap}${subject}${gap}${reply === undefined ? "" : `${reply}${gap}`}${body.length}${end}${body}\r\n`,
-      read: ["pub", subject, reply, 0, body],
-    })),
-  fc.tuple(either("HPUB"), word, payload, payload).map(([name, subject, headers, body]) => ({
-    wire: `${name} ${subject} ${headers.length} ${headers.length + body.length}\r\n${headers}${body}\r\n`,
-    read: ["pub", subject, undefined, headers.length, headers + body],
-  })),
   fc.constant({
     wire: 'CONNECT {"name":"x","echo":false}\r\n',
     read: ["connect", '{"name":"x","echo":false}'],
@@ -90,7 +76,7 @@ describe("the broker's parser", () => {
     const parser = new CommandParser(sink, BROKER_LIMITS);
     for (const byte of Buffer.from("PING\r\nPUB a.b r 5\r\n\r\nPI\n\r\nSUB x 1\r\n"))
       parser.push(Buffer.from([byte]));
-    expect(commands).toEqual([["ping"], ["pub", "a.b", "r", 0, "\r\nPI\n"], ["sub", "x", undefined, "1"]]);
+    expect(commands).toEqual([["ping"], ["pub", "a.b", "r", "\r\nPI\n"], ["sub", "x", "1"]]);
   });
 
   test("the broker's parser stops at garbage, never throws, and buffers at most one command", () => {
@@ -121,12 +107,11 @@ describe("the broker's parser", () => {
     ["a payload size with an exponent", "PUB a 1e3\r\n", "Parser Error"],
     ["a 20-digit payload size", "PUB a 99999999999999999999\r\n", "Parser Error"],
     ["a payload longer than its declared size", "PUB a 2\r\nabc\r\n", "Parser Error"],
-    ["headers longer than the whole message", "HPUB a 5 4\r\nabcd\r\n", "Parser Error"],
-    ["an HPUB with only one size", "HPUB a 4\r\n", "Parser Error"],
+    ["headers", "HPUB a 4 4\r\nabcd\r\n", "Unknown Protocol Operation"],
     ["a SUB without arguments", "SUB\r\n", "Parser Error"],
-    ["a SUB with too many arguments", "SUB a b c d e f g\r\n", "Parser Error"],
+    ["a SUB with a queue group", "SUB a workers 1\r\n", "Parser Error"],
     ["an UNSUB without arguments", "UNSUB\r\n", "Parser Error"],
-    ["an UNSUB with a non-numeric limit", "UNSUB 1 x\r\n", "Parser Error"],
+    ["an UNSUB with a limit", "UNSUB 1 2\r\n", "Parser Error"],
     ["a payload over the size limit", "PUB a 8388609\r\n", "Maximum Payload Violation"],
     ["an overlong command line", `SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
     ["an overlong line that never ends", "x".repeat(5_000), "Maximum Control Line Exceeded"],

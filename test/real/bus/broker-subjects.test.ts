@@ -6,39 +6,19 @@ import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 
-const SUBSCRIBED = [
-  "a>b.c",
-  "a.>b",
-  "a*b",
-  "*a.b",
-  "a.>",
-  "a.>.b",
-  ">",
-  "a..b",
-  ".a",
-  "a.",
-  "*",
-  ">.a",
-  "a>",
-  "a.*",
-];
-const PUBLISHED = ["a>b.c", "a.>b", "a*b", "a.b", "a..b", ".a", "a.", "a.*", "a.>", "*", ">"];
+const SUBSCRIBED = ["a>b.c", "a.>b", "a*b", "*a.b", "a.>", ">", "*", "a>", "a.*"];
+const PUBLISHED = ["a>b.c", "a.>b", "a*b", "a.b", "a.*", "a.>", "*", ">"];
 
-/** Subscribes and publishes to all test subjects, and returns the broker's output after its greeting. */
-function brokerOutput(socket: Socket, pedantic: boolean): Promise<readonly string[]> {
-  const commands = [
-    `CONNECT ${JSON.stringify({ verbose: false, pedantic })}`,
-    ...SUBSCRIBED.map((subject, sid) => `SUB ${subject} ${sid}`),
-    ...PUBLISHED.map((subject) => `PUB ${subject} 0\r\n`),
-    "PING",
-  ];
+/** Sends the commands, and returns the broker's output up to its PONG, without the greeting. */
+function send(socket: Socket, lines: readonly string[]): Promise<readonly string[]> {
+  const commands = [...lines, "PING"];
   return new Promise((resolve, reject) => {
     let text = "";
     socket.on("error", reject);
     socket.on("data", (chunk) => {
       text += chunk.toString();
       if (!text.includes("PONG")) return;
-      socket.destroy();
+      socket.removeAllListeners("data").pause();
       // The delivery order among several subscribers is unspecified.
       resolve(
         text
@@ -47,20 +27,32 @@ function brokerOutput(socket: Socket, pedantic: boolean): Promise<readonly strin
           .sort(),
       );
     });
-    socket.write(commands.map((command) => `${command}\r\n`).join(""));
+    socket.resume().write(commands.map((command) => `${command}\r\n`).join(""));
   });
 }
 
-test("the embedded broker accepts the same subjects as nats-server", async () => {
+/** Subscribes and publishes to all test subjects, and returns what the subscriber gets. */
+async function deliveries(subscriber: Socket, publisher: Socket): Promise<readonly string[]> {
+  const connect = 'CONNECT {"verbose":false,"pedantic":false}';
+  try {
+    await send(subscriber, [connect, ...SUBSCRIBED.map((subject, sid) => `SUB ${subject} ${sid}`)]);
+    await send(publisher, [connect, ...PUBLISHED.map((subject) => `PUB ${subject} 0\r\n`)]);
+    return await send(subscriber, []);
+  } finally {
+    subscriber.destroy();
+    publisher.destroy();
+  }
+}
+
+test("the embedded broker matches the same subjects as nats-server", async () => {
   const server = await NatsServer.start();
   const port = await freePort();
   const host = await BusPeer.connect(embeddedBus({ port, key: BUS_KEY }), "host@1");
   try {
-    for (const pedantic of [false, true]) {
-      const said = await brokerOutput(await admittedSocket(port), pedantic);
-      expect(said).toEqual(await brokerOutput(createConnection(server.port, "127.0.0.1"), pedantic));
-      expect(said).toContain("MSG a>b.c 0 0");
-    }
+    const toNats = () => createConnection(server.port, "127.0.0.1");
+    const said = await deliveries(await admittedSocket(port), await admittedSocket(port));
+    expect(said).toEqual(await deliveries(toNats(), toNats()));
+    expect(said).toContain("MSG a>b.c 0 0");
   } finally {
     await host.connection.close();
     await server[Symbol.asyncDispose]();

@@ -1,5 +1,5 @@
 import { createConnection, type Socket } from "node:net";
-import { connect, headers, type NatsConnection } from "nats";
+import { connect, type NatsConnection } from "nats";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { embeddedBusWithLimits } from "../../../src/bus/embedded/bus.ts";
 import type { BrokerLimits } from "../../../src/bus/embedded/limits.ts";
@@ -62,89 +62,44 @@ class RawClient {
   }
 }
 
-describe("the embedded broker speaks core NATS to any client with the key", () => {
-  test("the embedded broker supports request-reply, queue groups, headers and auto-unsubscribe", async () => {
+describe("the embedded broker speaks the part of core NATS that nodes use", () => {
+  test('the embedded broker supports request-reply and "no responders"', async () => {
     await startHost();
     const [a, b] = [await connectClient("a"), await connectClient("b")];
     b.subscribe("echo", { callback: (_, message) => void message.respond(message.data) });
-    const taken: string[] = [];
-    for (const worker of ["w1", "w2", "w3"]) {
-      b.subscribe("work.>", {
-        queue: "workers",
-        callback: (_, message) => void taken.push(`${worker} ${message.string()}`),
-      });
-    }
-    const heard: (string | undefined)[] = [];
-    b.subscribe("headed", { callback: (_, message) => void heard.push(message.headers?.get("k")) });
-    const limited: string[] = [];
-    b.subscribe("limited", { max: 2, callback: (_, message) => void limited.push(message.string()) });
     await b.flush();
     expect((await a.request("echo", "hello")).string()).toBe("hello");
-    for (let index = 0; index < 9; index += 1) a.publish("work.x.y", String(index));
-    const head = headers();
-    head.set("k", "v");
-    a.publish("headed", "body", { headers: head });
-    for (const text of ["1", "2", "3"]) a.publish("limited", text);
-    await a.flush();
-    await b.flush();
-    expect(taken.map((text) => text.split(" ")[1]).sort()).toEqual([
-      "0",
-      "1",
-      "2",
-      "3",
-      "4",
-      "5",
-      "6",
-      "7",
-      "8",
-    ]);
-    expect(new Set(taken.map((text) => text.split(" ")[0])).size).toBe(3);
-    expect(heard).toEqual(["v"]);
-    expect(limited).toEqual(["1", "2"]);
     await expect(a.request("nobody", "x", { timeout: 1_000 })).rejects.toMatchObject({ code: "503" });
   });
 
-  test("the embedded broker echoes a client's own messages unless echo is disabled", async () => {
-    await startHost();
-    const [loud, quiet] = [await connectClient("loud"), await connectClient("quiet", { noEcho: true })];
-    const heard: string[] = [];
-    for (const client of [loud, quiet]) {
-      client.subscribe("t", {
-        callback: (_, message) =>
-          void heard.push(`${client === loud ? "loud" : "quiet"} ${message.string()}`),
-      });
-      await client.flush();
-    }
-    loud.publish("t", "from loud");
-    quiet.publish("t", "from quiet");
-    await Promise.all([loud.flush(), quiet.flush()]);
-    await eventually(() => heard.length === 3);
-    expect(heard.sort()).toEqual(["loud from loud", "loud from quiet", "quiet from loud"]);
-  });
-
-  test("the embedded broker ends a subscription at once if it has already met its UNSUB maximum", async () => {
-    await startHost();
+  test("the embedded broker does not echo a client's own messages", async () => {
+    const host = await startHost();
+    await host.listen("t");
     const raw = await RawClient.admitted();
-    const publish = "PUB t 0\r\n\r\n";
-    raw.socket.write(
-      `CONNECT {}\r\nSUB t 1\r\nUNSUB 1 2\r\n${publish.repeat(4)}SUB t 2\r\n${publish.repeat(2)}UNSUB 2 1\r\n`,
-    );
-    raw.socket.write(`${publish}PING\r\n`);
+    raw.socket.write("SUB t 1\r\nPUB t 4\r\nmine\r\nPING\r\n");
     await raw.says("PONG");
-    expect(raw.text.match(/MSG t 1 0/g)).toHaveLength(2);
-    expect(raw.text.match(/MSG t 2 0/g)).toHaveLength(2);
+    await eventually(() => host.texts.includes("mine"));
+    expect(raw.text).not.toContain("MSG");
   });
 
   test("the embedded broker's wildcard `>` matches one or more subject segments, and `*` exactly one", async () => {
     await startHost();
     const raw = await RawClient.admitted();
-    raw.socket.write("CONNECT {}\r\nSUB a.> 1\r\nSUB a.*.c 2\r\nSUB a.b* 3\r\n");
-    for (const subject of ["a", "a.b", "a.b.c", "a.bx", "b.a", "a.b*"])
-      raw.socket.write(`PUB ${subject} 0\r\n\r\n`);
-    raw.socket.write("PING\r\n");
+    raw.socket.write("CONNECT {}\r\nSUB a.> 1\r\nSUB a.*.c 2\r\nSUB a.b* 3\r\nPING\r\n");
     await raw.says("PONG");
+    const client = await connectClient("sender");
+    for (const subject of ["a", "a.b", "a.b.c", "a.bx", "b.a", "a.b*", "a.last"]) client.publish(subject);
+    await raw.says("MSG a.last");
     const delivered = [...raw.text.matchAll(/MSG (\S+) (\d) 0/g)].map((match) => `${match[1]} ${match[2]}`);
-    expect(delivered.sort()).toEqual(["a.b 1", "a.b* 1", "a.b* 3", "a.b.c 1", "a.b.c 2", "a.bx 1"]);
+    expect(delivered.sort()).toEqual([
+      "a.b 1",
+      "a.b* 1",
+      "a.b* 3",
+      "a.b.c 1",
+      "a.b.c 2",
+      "a.bx 1",
+      "a.last 1",
+    ]);
   });
 });
 
@@ -176,17 +131,12 @@ describe("the embedded broker with misbehaving clients", () => {
     },
   );
 
-  test("the embedded broker rejects an invalid subject and keeps the connection", async () => {
+  test("the embedded broker rejects a forged advisory and keeps the connection", async () => {
     await startHost();
     const raw = await RawClient.admitted();
-    raw.socket.write(
-      "CONNECT {}\r\nSUB a..b 1\r\nSUB a.>.b 2\r\nPUB .a 0\r\n\r\nPUB $ROLLCALL.DISCONNECT 0\r\n\r\nPING\r\n",
-    );
+    raw.socket.write("CONNECT {}\r\nPUB $ROLLCALL.DISCONNECT 0\r\n\r\nPING\r\n");
     await raw.says("PONG");
     expect(raw.text.match(/-ERR '[^']*/g)).toEqual([
-      "-ERR 'Invalid Subject",
-      "-ERR 'Invalid Subject",
-      "-ERR 'Invalid Publish Subject",
       '-ERR \'Permissions Violation for Publish to "$ROLLCALL.DISCONNECT"',
     ]);
     expect(raw.closed).toBe(false);
@@ -221,7 +171,7 @@ describe("the embedded broker with misbehaving clients", () => {
     const subscriptions = Array.from({ length: 500 }, (_, index) => `SUB t.many ${index}\r\n`).join("");
     raw.socket.write(`CONNECT {"name":"flooder@1"}\r\n${subscriptions}PING\r\n`);
     await raw.says("PONG");
-    raw.socket.write("PUB t.many 0\r\n\r\n".repeat(3_000));
+    (await RawClient.admitted()).socket.write("PUB t.many 0\r\n\r\n".repeat(3_000));
     await eventually(() => raw.closed);
     const [warning = ""] = host.warnings;
     const left = Number(/disconnected flooder@1, .*\((\d+) bytes were waiting/.exec(warning)?.[1]);

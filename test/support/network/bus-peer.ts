@@ -1,3 +1,4 @@
+import type { NatsBusConnection } from "../../../src/bus/nats/connection.ts";
 import type { Bus, BusConnection, BusStatus } from "../../../src/bus/port.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { Clock } from "../../../src/kernel/time/clock.ts";
@@ -93,4 +94,9 @@ export class BusPeer {
   get warnings(): readonly string[] {
     return this.statuses.flatMap((status) => (status.kind === "warning" ? [status.message] : []));
   }
+}
+
+/** True if this client of the embedded bus is connected to its own broker. */
+export function isHosting(connection: BusConnection, clientName: string): boolean {
+  return (connection as NatsBusConnection).info.server_name === clientName;
 }

@@ -1,32 +1,14 @@
-export type Shell = "bash" | "zsh" | "fish";
+import type { Command, Option } from "commander";
 
-/** A command and its options, as offered by shell completion. */
-interface CommandCompletion {
-  readonly name: string;
-  readonly description: string;
-  readonly options: readonly {
-    readonly flag: string;
-    readonly description: string;
-    readonly takesValue: boolean;
-  }[];
-}
+/** For each shell, the function that returns the completion script for it to load at startup. */
+export const COMPLETION_SCRIPTS = { bash, zsh, fish };
 
-/** Returns the completion script for a shell to load at startup. */
-export function scriptFor(shell: Shell, commands: readonly CommandCompletion[]): string {
-  switch (shell) {
-    case "bash":
-      return bash(commands);
-    case "zsh":
-      return zsh(commands);
-    case "fish":
-      return fish(commands);
-  }
-}
+const takesValue = (option: Option): boolean => option.required || option.optional;
 
-function bash(commands: readonly CommandCompletion[]): string {
-  const names = commands.map(({ name }) => name);
+function bash(commands: readonly Command[]): string {
+  const names = commands.map((command) => command.name());
   const cases = commands.map(
-    ({ name, options }) => `    ${name}) words="${options.map(({ flag }) => flag).join(" ")}" ;;`,
+    (command) => `    ${command.name()}) words="${command.options.map(({ long }) => long).join(" ")}" ;;`,
   );
   return `_rollcall() {
   local current="\${COMP_WORDS[COMP_CWORD]}" command="" word words=""
@@ -43,16 +25,16 @@ complete -o default -F _rollcall rollcall
 `;
 }
 
-function zsh(commands: readonly CommandCompletion[]): string {
+function zsh(commands: readonly Command[]): string {
   const names = commands.map(
-    ({ description, name }) => `    ${quoted(`${name}:${description.replaceAll(":", "\\:")}`)}`,
+    (command) => `    ${quoted(`${command.name()}:${command.description().replaceAll(":", "\\:")}`)}`,
   );
-  const cases = commands.map(({ name, options }) => {
-    const specifications = options.map(({ description, flag, takesValue }) => {
-      const escaped = description.replaceAll(/[[\]\\]/g, "\\$&");
-      return quoted(`${flag}[${escaped}]${takesValue ? ":value:" : ""}`);
+  const cases = commands.map((command) => {
+    const specifications = command.options.map((option) => {
+      const escaped = option.description.replaceAll(/[[\]\\]/g, "\\$&");
+      return quoted(`${option.long}[${escaped}]${takesValue(option) ? ":value:" : ""}`);
     });
-    return `    ${name}) _arguments ${[...specifications, "'*::: :_default'"].join(" ")} ;;`;
+    return `    ${command.name()}) _arguments ${[...specifications, "'*::: :_default'"].join(" ")} ;;`;
   });
   return `#compdef rollcall
 _rollcall() {
@@ -74,12 +56,12 @@ compdef _rollcall rollcall
 `;
 }
 
-function fish(commands: readonly CommandCompletion[]): string {
-  const lines = commands.flatMap(({ description, name, options }) => [
-    `complete -c rollcall -n __fish_use_subcommand -f -a ${name} -d ${quoted(description)}`,
-    ...options.map(
+function fish(commands: readonly Command[]): string {
+  const lines = commands.flatMap((command) => [
+    `complete -c rollcall -n __fish_use_subcommand -f -a ${command.name()} -d ${quoted(command.description())}`,
+    ...command.options.map(
       (option) =>
-        `complete -c rollcall -n '__fish_seen_subcommand_from ${name}' -l ${option.flag.replace(/^--/, "")}${option.takesValue ? " -r" : ""} -d ${quoted(option.description)}`,
+        `complete -c rollcall -n '__fish_seen_subcommand_from ${command.name()}' -l ${option.long?.slice(2)}${takesValue(option) ? " -r" : ""} -d ${quoted(option.description)}`,
     ),
   ]);
   return `${lines.join("\n")}\n`;

@@ -5,16 +5,12 @@ import { type ClusterNode, type Logger, startNode } from "../index.ts";
 import { makeName } from "../kernel/ids.ts";
 import { ANY_PACKAGE } from "../kernel/internal-symbols.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
-import type { Environment, LogLevel } from "./environment.ts";
+import type { Environment } from "./environment.ts";
 import { openLeases } from "./leases.ts";
 
 interface OpenNodeOptions {
-  /** Overrides the node name from the environment. */
-  readonly name?: string | undefined;
   /** Whether the command uses strict names. If omitted, lease servers are used if they are configured. */
   readonly needsLeases?: boolean | "listing" | undefined;
-  /** The log level if the environment sets none. Default: `warn`. */
-  readonly logLevel?: LogLevel | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -33,11 +29,11 @@ export async function openNode(
   return startNode({
     ...ANY_PACKAGE,
     cluster: environment.cluster,
-    name: options.name ?? environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
+    name: environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),
     leases: await openLeases(environment, options.needsLeases),
     secret: secrets.length === 0 ? undefined : secrets,
-    logger: loggerOf(environment, options.logLevel),
+    logger: loggerOf(environment),
     signal: options.signal,
   });
 }
@@ -48,8 +44,7 @@ export async function openNode(
  */
 export function loggerOf(
   environment: Environment,
-  level: LogLevel = "warn",
   stream: DestinationStream = destination({ fd: 2, sync: true }),
 ): Logger {
-  return pino({ level: environment.logLevel ?? level }, stream);
+  return pino({ level: environment.logLevel ?? "warn" }, stream);
 }

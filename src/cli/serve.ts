@@ -1,7 +1,7 @@
 import { type ProbeAddress, parseTokens, type Service, type ServiceOptions, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { invalidSetting } from "../kernel/errors/errors.ts";
-import { pause, untilAborted } from "../kernel/time/clock.ts";
+import { countdown, pause, untilAborted } from "../kernel/time/clock.ts";
 import { realClock } from "../kernel/time/real-clock.ts";
 import type { CommonFlags } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
@@ -65,7 +65,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
   const giveUp = (): void => starting.abort(signal.reason);
   signal.addEventListener("abort", giveUp, { once: true });
   try {
-    const node = await openNode(environment, { logLevel: "warn", signal: starting.signal });
+    const node = await openNode(environment, { signal: starting.signal });
     try {
       const service = await startService(node, {
         host: flags.host,
@@ -77,7 +77,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
         probes: probesOf(environment),
         limits: { keepAliveMs: flags.keepAliveMs },
         processMetrics: true,
-        logger: loggerOf(environment, "warn"),
+        logger: loggerOf(environment),
       });
       if (!signal.aborted) return { node, service };
       await service.close();
@@ -98,8 +98,8 @@ async function shutDown(
   flags: ServeFlags,
   interrupts: Interrupts,
 ): Promise<void> {
-  const endsAtMs = realClock.now().monotonicMs + flags.deadlineMs;
-  const leftMs = (): number => Math.max(1, endsAtMs - realClock.now().monotonicMs);
+  const restMs = countdown(realClock, flags.deadlineMs);
+  const leftMs = (): number => Math.max(1, restMs());
   // Do not linger on Ctrl-C, where a person is waiting. Under a service manager, load balancers need time to notice.
   const lingerMs = interrupts.caught === "SIGINT" ? 0 : Math.min(flags.lingerMs, flags.deadlineMs / 2);
   service.leave({ deadlineMs: lingerMs });

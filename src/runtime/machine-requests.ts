@@ -3,7 +3,8 @@ import type { NodeId } from "../kernel/ids.ts";
 import type { Gauges } from "../kernel/telemetry/gauges.ts";
 import { type Clock, monotonicNow } from "../kernel/time/clock.ts";
 import { Value } from "../kernel/values/value.ts";
-import type { Answer, NodeEffect, NodeInput, NodeMachinePort, RequestId } from "../machine/types.ts";
+import type { NodeMachine } from "../machine/node-machine.ts";
+import type { Answer, NodeEffect, NodeInput, RequestId } from "../machine/types.ts";
 import type { Registration } from "../resolve/types.ts";
 import type { MachineDriver } from "./machine-driver.ts";
 import type { LimitErrorCache } from "./overload/limit-error-cache.ts";
@@ -106,7 +107,7 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
 interface RequestOptions {
   readonly clock: Clock;
   readonly waits: Waits;
-  readonly machine: NodeMachinePort;
+  readonly machine: NodeMachine;
   readonly machineDriver: MachineDriver<NodeInput, NodeEffect>;
   readonly queue: RequestQueue;
   readonly limitErrors: LimitErrorCache;

@@ -1,16 +1,14 @@
-import { Argument, type Command } from "commander";
+import { Argument } from "commander";
 import { type AddCommand, addExamples } from "../command.ts";
-import { type Shell, scriptFor } from "../completion-scripts.ts";
-
-const SHELLS: readonly Shell[] = ["bash", "zsh", "fish"];
+import { COMPLETION_SCRIPTS } from "../completion-scripts.ts";
 
 export const addCompletion: AddCommand = (program) => {
   const command = program
     .command("completion")
     .description("print a completion script for your shell")
-    .addArgument(new Argument("<shell>").choices(SHELLS))
-    .action((shell: Shell) => {
-      process.stdout.write(scriptFor(shell, program.commands.map(completionOf)));
+    .addArgument(new Argument("<shell>").choices(Object.keys(COMPLETION_SCRIPTS)))
+    .action((shell: keyof typeof COMPLETION_SCRIPTS) => {
+      process.stdout.write(COMPLETION_SCRIPTS[shell](program.commands));
     });
   addExamples(command, [
     "completion bash > ~/.local/share/bash-completion/completions/rollcall",
@@ -18,15 +16,3 @@ export const addCompletion: AddCommand = (program) => {
     "completion fish > ~/.config/fish/completions/rollcall.fish",
   ]);
 };
-
-function completionOf(command: Command) {
-  return {
-    name: command.name(),
-    description: command.description(),
-    options: command.options.map((option) => ({
-      flag: option.long ?? "",
-      description: option.description,
-      takesValue: option.required || option.optional,
-    })),
-  };
-}

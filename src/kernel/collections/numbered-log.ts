@@ -13,7 +13,6 @@ export class NumberedLog<Op> implements Evictable {
   readonly #sizes: number[] = [];
   readonly #budget: EvictingBudget;
   readonly #tailOperations: number;
-  #start = 0;
   #position = 0;
   #evictedUpTo = 0;
 
@@ -35,14 +34,10 @@ export class NumberedLog<Op> implements Evictable {
 
   /** @param bytes the memory that the operation retains */
   append(operation: Op, bytes: number): number {
-    this.#resize(this.#position % this.#tailOperations, bytes);
+    const slot = this.#position % this.#tailOperations;
+    this.#resize(slot, bytes);
+    this.#tail[slot] = operation;
     this.#position += 1;
-    if (this.#tail.length < this.#tailOperations) {
-      this.#tail.push(operation);
-    } else {
-      this.#tail[this.#start] = operation;
-      this.#start = (this.#start + 1) % this.#tailOperations;
-    }
     this.#budget.makeRoom();
     return this.#position;
   }
@@ -63,15 +58,10 @@ export class NumberedLog<Op> implements Evictable {
 
   /** Returns up to `limit` operations after `position`, in order. Returns undefined if they are no longer retained. */
   after(position: number, limit: number): readonly Op[] | undefined {
-    if (position < this.#evictedUpTo) return undefined;
-    const missing = this.#position - position;
-    if (missing < 0 || missing > this.#tail.length) return undefined;
+    if (position < this.floor || position > this.#position) return undefined;
     const operations: Op[] = [];
-    const count = Math.min(missing, limit);
-    const first = this.#start + this.#tail.length - missing;
-    for (let index = 0; index < count; index += 1) {
-      operations.push(this.#tail[(first + index) % this.#tail.length] as Op);
-    }
+    const end = Math.min(this.#position, position + limit);
+    for (let at = position; at < end; at += 1) operations.push(this.next(at) as Op);
     return operations;
   }
 

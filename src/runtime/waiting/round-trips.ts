@@ -1,6 +1,6 @@
 import type { NodeId } from "../../kernel/ids.ts";
 import { type Clock, monotonicNow } from "../../kernel/time/clock.ts";
-import type { NodeMachinePort } from "../../machine/types.ts";
+import type { NodeMachine } from "../../machine/node-machine.ts";
 
 /** Callers share one reading for this long, because it visits every node. */
 const REUSE_MS = 100;
@@ -10,15 +10,12 @@ const JOBS_PER_ROUND_TRIP = 4;
 /** Adapts waits for other nodes to the distance of the farthest one. */
 export class RoundTrips {
   readonly #clock: Clock;
-  readonly #machine: Pick<NodeMachinePort, "jobMsOf" | "nodes" | "ownJobMs" | "roundTripMs">;
+  readonly #machine: Pick<NodeMachine, "jobMsOf" | "nodes" | "ownJobMs" | "roundTripMs">;
   #longestMs = 0;
   #jobMs = 0;
   #readAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(
-    clock: Clock,
-    machine: Pick<NodeMachinePort, "jobMsOf" | "nodes" | "ownJobMs" | "roundTripMs">,
-  ) {
+  constructor(clock: Clock, machine: Pick<NodeMachine, "jobMsOf" | "nodes" | "ownJobMs" | "roundTripMs">) {
     this.#clock = clock;
     this.#machine = machine;
   }

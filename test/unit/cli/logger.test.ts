@@ -5,7 +5,7 @@ import { safeLogger } from "../../../src/kernel/logging/logger.ts";
 
 test("the CLI logs a library error with its stack and its cause", () => {
   const lines: string[] = [];
-  const logger = loggerOf(readEnvironment({}, {}), "warn", { write: (line) => void lines.push(line) });
+  const logger = loggerOf(readEnvironment({}, {}), { write: (line) => void lines.push(line) });
   const error = new TypeError("the request failed", { cause: new Error("the socket is gone") });
   safeLogger(logger).error({ error, path: "/v1/names" }, "a request failed");
   const logged = JSON.parse(lines.join(""));

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 import { describe, expect, test } from "vitest";
-import { type Shell, scriptFor } from "../../../src/cli/completion-scripts.ts";
+import { COMPLETION_SCRIPTS } from "../../../src/cli/completion-scripts.ts";
 import { exitCodeOf, exitCodeOfSignal } from "../../../src/cli/exit-codes.ts";
 import { makeProgram } from "../../../src/cli/program.ts";
 import { BusClosedError, InvalidArgumentError, LeaseLostError, NoSuchNameError } from "../../../src/index.ts";
@@ -55,22 +55,13 @@ test("the CLI exits with the conventional shell exit code for a signal", () => {
   expect([exitCodeOfSignal("SIGINT"), exitCodeOfSignal("SIGTERM")]).toStrictEqual([130, 143]);
 });
 
-test.each<Shell>(["bash", "zsh", "fish"])(
+test.each(["bash", "zsh", "fish"] as const)(
   "the %s completion script has every command and option",
   (shell) => {
-    const words = program.commands.map((command) => ({
-      name: command.name(),
-      description: command.description(),
-      options: command.options.map(({ description, long, required }) => ({
-        flag: long ?? "",
-        description,
-        takesValue: required,
-      })),
-    }));
-    const script = scriptFor(shell, words);
-    for (const { name, options } of words) {
-      expect(script).toContain(name);
-      for (const { flag } of options) expect(script).toContain(flag.slice("--".length));
+    const script = COMPLETION_SCRIPTS[shell](program.commands);
+    for (const command of program.commands) {
+      expect(script).toContain(command.name());
+      for (const { long = "" } of command.options) expect(script).toContain(long.slice("--".length));
     }
   },
 );

@@ -12,6 +12,7 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
   gauges.counts({ subscriptions: counts.subscriptions });
   gauges.releases({
     processes: processes.size,
+    queuedMessages: processes.queuedMessages,
     inboundBytes: core.memory.inbound.used,
     inboundReserveBytes: core.memory.inbound.reserveUsed,
     outboundBytes: core.outbox.queuedBytes,

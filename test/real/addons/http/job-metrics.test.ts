@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { startProbes } from "../../../../src/http.ts";
 import { embeddedBus, startNode } from "../../../../src/index.ts";
 import { freePort } from "../../../support/network/free-port.ts";
@@ -8,6 +8,21 @@ const logger = { debug() {}, info() {}, warn() {}, error() {} };
 function refuse(): never {
   throw new Error("refused");
 }
+
+test("a scrape reads the node's statistics once, and anew each time", async () => {
+  await using node = await startNode({
+    cluster: "once",
+    logger,
+    bus: embeddedBus({ port: await freePort() }),
+  });
+  await using probes = await startProbes(node, { host: "127.0.0.1", port: 0, processMetrics: false });
+  const stats = vi.spyOn(node, "stats");
+  const processes = async () =>
+    Number(/^rollcall_processes (\d+)/m.exec(await (await fetch(`${probes.url}/metrics`)).text())?.[1]);
+  const before = await processes();
+  node.spawn();
+  expect([await processes(), stats.mock.calls.length]).toEqual([before + 1, 2]);
+});
 
 test("the probes count running, failing and waiting jobs for each family", async () => {
   await using node = await startNode({

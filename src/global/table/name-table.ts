@@ -183,8 +183,10 @@ export class NameTable {
     return this.#port.positionOf(ref.owner) < ref.id || liveId(this.entryOf(ref.owner, name)) === ref.id;
   }
 
-  list(prefix = ""): Registration[] {
-    return this.#holders(prefix).map((holder) => toRegistration(holder));
+  /** Builds each registration when it is read. Entries are immutable, so later changes do not affect the result. */
+  list(prefix = ""): IterableIterator<Registration> {
+    // Without `return`, the iterator can continue after a `break`, like that of an array or a Map.
+    return Object.assign(registrationsOf(this.#holders(prefix)), { return: undefined });
   }
 
   /** Like `list`, but builds a long list in steps. The table may change between them: the result is that of the last step. */
@@ -537,6 +539,10 @@ function supersededBy(entry: NameEntry, ref: EntryRef): SupersededHow | undefine
     if (superseded.owner === ref.owner && ref.id <= superseded.id) return superseded.how;
   }
   return undefined;
+}
+
+function* registrationsOf(holders: readonly NameEntry[]): IterableIterator<Registration> {
+  for (const holder of holders) yield toRegistration(holder);
 }
 
 function isMany(present: NameEntry | readonly NameEntry[]): present is readonly NameEntry[] {

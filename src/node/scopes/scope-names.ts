@@ -159,7 +159,7 @@ export class ScopeNames implements Names {
 
   list<Meta>(selector?: Selector): IterableIterator<Registration<Meta>> {
     this.#core.checkOpen();
-    return (this.#registrations(undefined, toPrefix(selector, "list")) as Registration<Meta>[]).values();
+    return this.#reader.list(toPrefix(selector, "list")) as IterableIterator<Registration<Meta>>;
   }
 
   count(options?: CountOptions): number {
@@ -295,7 +295,7 @@ export class ScopeNames implements Names {
   }
 
   #registrations(name: string | undefined, prefix: string): readonly Registration[] {
-    if (name === undefined) return this.#reader.list(prefix);
+    if (name === undefined) return [...this.#reader.list(prefix)];
     const registration = this.#reader.whereis(name);
     return registration === undefined ? [] : [registration];
   }

@@ -1,5 +1,5 @@
-// Bottleneck of `whereis` and `shared-members`: one lookup in a hash table, and its cache misses. `members()` makes the list
-// and its members anew for each call, because a caller may change them.
+// Bottleneck of `whereis` and `shared-members`: one lookup in a hash table, and its cache misses. `members()` also copies the
+// array, because a caller may change it.
 import { ERLANG_NAMES, erlangMembers, erlangWhereis } from "../baselines/erlang.ts";
 import type { Benchmark, Part, Place } from "../contest.ts";
 import { fillNames } from "../load/filling.ts";

@@ -4,7 +4,7 @@ import type { Entry } from "./entry.ts";
 import { PositionIndex } from "./position-index.ts";
 
 /** Groups up to this size use a plain array. Scanning so few members is fast, and even an empty Map takes 200 bytes. */
-const MAX_ARRAY_SIZE = 8;
+export const MAX_ARRAY_SIZE = 8;
 
 /**
  * The members of one group. Most groups are small and a few are huge, so there are two representations: an array for small
@@ -46,13 +46,10 @@ export class Group {
     return this.size < size;
   }
 
-  entries(): Iterable<Entry> {
-    return this.#members instanceof LargeGroup ? this.#members.all() : this.#members;
-  }
-
-  entriesOn(node: NodeId): Iterable<Entry> {
-    if (this.#members instanceof LargeGroup) return this.#members.on(node);
-    return this.#members.filter((entry) => entry.owner.id === node);
+  /** Returns the entries of one node or of all. Later changes do not affect the result. */
+  entries(node?: NodeId): readonly Entry[] {
+    if (this.#members instanceof LargeGroup) return this.#members.entries(node);
+    return node === undefined ? this.#members : this.#members.filter((entry) => entry.owner.id === node);
   }
 
   countOn(node: NodeId): number {
@@ -60,10 +57,10 @@ export class Group {
     return this.#members.reduce((count, entry) => (entry.owner.id === node ? count + 1 : count), 0);
   }
 
-  /** Returns the entry at a position of `entries()`, or of `entriesOn(node)`. */
+  /** Returns the entry at a position of `entries(node)`. */
   at(position: number, node?: NodeId): Entry | undefined {
     if (this.#members instanceof LargeGroup) return this.#members.at(position, node);
-    return [...(node === undefined ? this.#members : this.entriesOn(node))][position];
+    return this.entries(node)[position];
   }
 
   /** Splits `entries()` into runs of members on one node. */
@@ -148,7 +145,7 @@ class LargeGroup {
     for (const [node, list] of this.#byNode) {
       if (only !== undefined && node !== only) continue;
       if (rest < list.size) {
-        list.positions ??= new PositionIndex(this.on(node));
+        list.positions ??= new PositionIndex(this.entries(node));
         return list.positions.at(rest);
       }
       rest -= list.size;
@@ -156,12 +153,12 @@ class LargeGroup {
     return undefined;
   }
 
-  *on(node: NodeId): IterableIterator<Entry> {
-    for (let entry = this.#byNode.get(node)?.first; entry !== undefined; entry = entry.next) yield entry;
-  }
-
-  *all(): IterableIterator<Entry> {
-    for (const node of this.#byNode.keys()) yield* this.on(node);
+  entries(only?: NodeId): Entry[] {
+    const entries = new Array<Entry>(only === undefined ? this.size : this.countOn(only));
+    let count = 0;
+    for (const list of only === undefined ? this.#byNode.values() : [this.#byNode.get(only)])
+      for (let entry = list?.first; entry !== undefined; entry = entry.next) entries[count++] = entry;
+    return entries;
   }
 
   #listFor({ owner }: Entry): NodeMemberList {

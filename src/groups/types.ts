@@ -1,7 +1,7 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 
-/** One process in one group. This is a copy, which later changes do not affect. */
+/** One process in one group. Later changes do not affect it. */
 export interface Member<Meta = unknown> {
   readonly pid: Pid;
   /** The member's metadata. Read-only, like that of a `Registration`. */

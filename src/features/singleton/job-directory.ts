@@ -1,5 +1,4 @@
 import type { NameEvent } from "../../global/types.ts";
-import type { MemberList } from "../../groups/member-lists.ts";
 import type { GroupEvent, Member } from "../../groups/types.ts";
 import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
@@ -40,7 +39,10 @@ export class SingletonDirectory implements JobDirectory {
   readonly #clock: Clock;
   /** Every message to a name asks whether that is a singleton's, which must not build a string. */
   readonly #groups: ReadonlyMap<string, string>;
-  readonly #views = new WeakMap<MemberList, { plain: JobView | undefined; strict: JobView | undefined }>();
+  readonly #views = new WeakMap<
+    readonly Member[],
+    { plain: JobView | undefined; strict: JobView | undefined }
+  >();
 
   constructor({ core, scopes }: NodeParts) {
     const reader = core.machine.groups(DEFAULT_SCOPE);
@@ -61,7 +63,7 @@ export class SingletonDirectory implements JobDirectory {
     if (this.#groups.size + this.families.size === 0 || scope !== DEFAULT_SCOPE) return undefined;
     const group = name.length > MAX_NAME_CHARS ? groupOf(name) : this.#groups.get(name);
     if (group === undefined) return this.#viewOfListed(name, isStrict);
-    const list = this.#reader.memberList(group);
+    const list = this.#reader.sharedMembers(group);
     const views = getOrCreate(this.#views, list, () => ({
       plain: readView(list, false),
       strict: readView(list, true),
@@ -84,7 +86,7 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   candidatesOf(name: string): readonly Member<CandidateStatus>[] {
-    const { all } = this.#reader.memberList(this.#groups.get(name) ?? groupOf(name));
+    const all = this.#reader.sharedMembers(this.#groups.get(name) ?? groupOf(name));
     return all.filter((member): member is Member<CandidateStatus> => isCandidateStatus(member.meta));
   }
 
@@ -143,9 +145,9 @@ function watchKey<T>(streams: EventStreams<T>, key: string, onChange: () => void
   return () => streams.remove(watcher, key);
 }
 
-function readView(list: MemberList, strict: boolean): JobView | undefined {
+function readView(list: readonly Member[], strict: boolean): JobView | undefined {
   let view: { stopping: Pid[]; runsOn: NodeId[]; hasStarted: boolean; hasCandidate: boolean } | undefined;
-  for (const { meta, node } of list.all) {
+  for (const { meta, node } of list) {
     if (!isCandidateStatus(meta) || meta.strict !== strict) continue;
     view ??= { stopping: [], runsOn: [], hasStarted: false, hasCandidate: false };
     if (isPid(meta.pid) && meta.stops === true) view.stopping.push(meta.pid);

@@ -168,11 +168,6 @@ export class Scopes {
     for (const scope of this.#open.values()) scope.groups.messaging.membershipChanged();
   }
 
-  /** Called when a local process has ended and left its groups. */
-  processEnded(): void {
-    for (const scope of this.#open.values()) scope.groups.messaging.processEnded();
-  }
-
   close(error: RollcallError | undefined): void {
     for (const scope of this.#open.values()) scope.close(error);
   }

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import type { Entry } from "../../../src/groups/entry.ts";
 import type { GroupOperation } from "../../../src/groups/group-ops.ts";
 import { GroupTable } from "../../../src/groups/group-table.ts";
 import { MemberListCache } from "../../../src/groups/member-lists.ts";
@@ -8,6 +9,7 @@ import { makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
 import { nodeNamed } from "../global/entries.ts";
 import { retainedBy } from "../retained.ts";
+import { anEntry } from "./an-entry.ts";
 import { metaOf } from "./meta.ts";
 
 const [here, there] = [nodeNamed("here"), nodeNamed("there")];
@@ -64,12 +66,12 @@ test("group queries agree with the replication log after each change", () => {
 
       const on = (node: NodeId, list: Iterable<Member>) =>
         JSON.stringify([...list].filter((each) => each.node === node));
-      const { frozen } = table.memberList(group);
+      const frozen = table.sharedMembers(group);
       expect([on(here, frozen), on(there, frozen)]).toEqual([
         on(here, members.values()),
         on(there, members.values()),
       ]);
-      expect(JSON.stringify(table.localList(group).all)).toBe(on(here, members.values()));
+      expect(JSON.stringify(table.localMembers(group))).toBe(on(here, members.values()));
       expect(table.member(group, pid)).toEqual(members.get(pid));
       expect(table.entryOf(owner, group, serial)?.operation.joins ?? 0).toBe(joins);
     }
@@ -121,31 +123,32 @@ test("a snapshot sent in several parts restores all of a node's process groups",
 test("readers share one frozen member list until the group changes", () => {
   const { table, join } = setUp();
   join("g", makePid(here, 1));
-  const { frozen } = table.memberList("g");
+  const frozen = table.sharedMembers("g");
   expect([frozen, ...frozen].map((each) => Object.isFrozen(each))).toEqual([true, true]);
   join("other", makePid(here, 1));
-  expect(table.memberList("g").frozen).toBe(frozen);
+  expect(table.sharedMembers("g")).toBe(frozen);
   join("g", makePid(here, 2));
-  expect([frozen.length, table.memberList("g").frozen.length]).toEqual([1, 2]);
+  expect([frozen.length, table.sharedMembers("g").length]).toEqual([1, 2]);
 });
 
-test("each reader of a group gets its own copies of members and binary metadata", () => {
+test("readers of a group share frozen members, and get their own binary metadata", () => {
   const { table, join } = setUp();
   join("g", makePid(here, 1), "plain");
   join("g", makePid(here, 2), new Uint8Array([1]));
   const [plain, binary] = table.members("g");
-  Object.assign(plain ?? {}, { joins: 9 });
+  expect([plain, binary].map(Object.isFrozen)).toEqual([true, true]);
   Object.assign(binary?.meta ?? {}, [9]);
   const [plainAgain, binaryAgain] = table.members("g");
-  expect([plainAgain?.joins, binaryAgain?.meta]).toEqual([1, new Uint8Array([1])]);
+  expect(plainAgain).toBe(plain);
+  expect(binaryAgain?.meta).toEqual(new Uint8Array([1]));
 });
 
 test("the cache of group member lists is cleared only when it is full", () => {
-  const member: Member = { pid: makePid(here, 1), meta: undefined, node: here, joins: 1 };
+  const entry = anEntry();
   const reads: string[] = [];
   const cache = new MemberListCache((group) => {
     reads.push(group);
-    return new Array<Member>(group === "empty" ? 0 : 60_000).fill(member);
+    return new Array<Entry>(group === "empty" ? 0 : 60_000).fill(entry);
   });
   const readsOf = (...groups: string[]) => {
     for (const group of groups) cache.of(group);

@@ -328,7 +328,15 @@ function readings(table: GroupTable): object {
     list: [...table.list()].sort(),
     counts: GROUPS.map((name) => [table.count(name), ...NODES.map((node) => table.count(name, node))]),
     nodes: GROUPS.map((name) => table.nodesOf(name)),
-    pidsOn: GROUPS.map((name) => NODES.map((node) => [...table.pidsOn(name, node)].sort().join())),
+    pidsOn: GROUPS.map((name) =>
+      NODES.map((node) =>
+        table
+          .serialsOn(name, node)
+          .map((serial) => makePid(node, serial))
+          .sort()
+          .join(),
+      ),
+    ),
     groupsOf: everyPid((pid) => [...table.groupsOf(pid)].sort().join()),
     has: everyPid((pid) =>
       GROUPS.filter((name) => table.has(name, pid))

@@ -2,7 +2,14 @@ import { describe, expect, test } from "vitest";
 import type { GroupOperation } from "../../../src/groups/group-ops.ts";
 import { GroupTable, leftEvent } from "../../../src/groups/group-table.ts";
 import type { GroupEvent, Member } from "../../../src/groups/types.ts";
-import { makeIncarnation, makeNodeId, makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
+import {
+  makeIncarnation,
+  makeNodeId,
+  makePid,
+  type NodeId,
+  type Pid,
+  serialOfPid,
+} from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/values/value.ts";
 import type { GroupReader } from "../../../src/machine/types.ts";
 import { metaOf } from "./meta.ts";
@@ -57,7 +64,7 @@ describe("joining and leaving", () => {
         const members = table.members(group) as Member[];
         expect(members.map((member) => ({ ...member }))).toEqual(before);
         for (const member of members) {
-          Object.assign(member, { joins: 9, more: true });
+          expect(() => Object.assign(member, { joins: 9 })).toThrow(TypeError);
           if (member.meta instanceof Map) member.meta.set("size", 2);
         }
         members.reverse().pop();
@@ -140,7 +147,7 @@ describe("members on other nodes", () => {
     table.apply(there, 1, put("g", 1));
     expect(pids(table.members("g"))).toStrictEqual([p1, q1].sort());
     expect(pids(table.localMembers("g"))).toStrictEqual([p1]);
-    expect([...table.pidsOn("g", there)]).toStrictEqual([q1]);
+    expect(table.serialsOn("g", there)).toStrictEqual([serialOfPid(q1)]);
     expect(table.nodesOf("g")).toStrictEqual(
       new Map([
         [here, 1],
@@ -215,7 +222,7 @@ describe("reading groups", () => {
     expect(table.groupsOf(q1)).toStrictEqual([]);
     expect(table.count("none")).toBe(0);
     expect(table.nodesOf("none").size).toBe(0);
-    expect([...table.pidsOn("none", here)]).toStrictEqual([]);
+    expect(table.serialsOn("none", here)).toStrictEqual([]);
     expect([...table.entriesOf(there)]).toStrictEqual([]);
     expect(table.snapshot("none")).toStrictEqual(new Map());
   });
@@ -278,7 +285,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("two nodes, group members per node: %i", 
         [there, size],
       ]),
     );
-    expect([...table.pidsOn("g", there)]).toHaveLength(size);
+    expect(table.serialsOn("g", there)).toHaveLength(size);
     expect(table.count("g", there)).toBe(size);
     expect(serials.every((serial) => table.has("g", makePid(there, serial)))).toBe(true);
     expect(table.has("g", makePid(there, size + 1))).toBe(false);

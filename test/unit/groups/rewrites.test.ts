@@ -1,11 +1,12 @@
 import { expect, test } from "vitest";
+import type { Entry } from "../../../src/groups/entry.ts";
 import type { GroupOperation } from "../../../src/groups/group-ops.ts";
 import { GroupTable } from "../../../src/groups/group-table.ts";
 import { MemberListCache } from "../../../src/groups/member-lists.ts";
-import type { Member } from "../../../src/groups/types.ts";
-import { makePid, serialOfPid } from "../../../src/kernel/ids.ts";
+import { makePid } from "../../../src/kernel/ids.ts";
 import { ByteBudget } from "../../../src/kernel/memory/byte-budget.ts";
 import { nodeNamed } from "../global/entries.ts";
+import { anEntry } from "./an-entry.ts";
 import { metaOf } from "./meta.ts";
 
 const [here, there] = [nodeNamed("here"), nodeNamed("there")];
@@ -57,7 +58,7 @@ test("each group and member counts against the memory limit with its documented 
 test.each(SIZES)("a group of %i keeps its join order when members are updated or leave", (size) => {
   for (const serial of [1, 2, size]) {
     const { apply, table } = setUp();
-    const order = () => [...table.pidsOn("g", here)].map(serialOfPid);
+    const order = () => table.serialsOn("g", here);
     for (const each of upTo(size)) apply(put("g", each));
     apply(put("g", serial, "updated"));
     expect(order()).toEqual(upTo(size));
@@ -104,9 +105,9 @@ test("the checksum of a node's groups stays correct after a metadata update and 
 test("the list of local members is rebuilt only for local changes", () => {
   const { apply, table } = setUp();
   apply(put("g", 1));
-  const list = table.localList("g");
+  const [member] = table.localMembers("g");
   apply(put("g", 1), there);
-  expect(table.localList("g")).toBe(list);
+  expect(table.localMembers("g")[0]).toBe(member);
   apply({ kind: "memberDrop", group: "g", serial: 1 });
   expect([table.localMembers("g"), table.members("g").length]).toEqual([[], 1]);
 });
@@ -138,10 +139,8 @@ test("the running totals of group members and their memory match a recount", () 
 });
 
 test("the cache of group member lists is cleared when it would exceed 131,072 members", () => {
-  const member: Member = { pid, meta: undefined, node: here, joins: 1 };
-  const cache = new MemberListCache((group) =>
-    new Array<Member>(group === "large" ? 131_071 : 1).fill(member),
-  );
+  const entry = anEntry();
+  const cache = new MemberListCache((group) => new Array<Entry>(group === "large" ? 131_071 : 1).fill(entry));
   const first = cache.of("first");
   cache.of("large");
   expect(cache.of("first")).toBe(first);

@@ -1,4 +1,4 @@
-import type { NodeId, Pid } from "../../../src/kernel/ids.ts";
+import { makePid, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { InvariantChecker } from "../checking/invariant-checker.ts";
@@ -128,8 +128,9 @@ export class ReadApiConsistencyChecker implements InvariantChecker {
         this.#reportMismatch(node, `nodesOf(${group})`, nodes.get(owner), count);
       if (counted !== count) this.#reportMismatch(node, `count(${group}, ${owner})`, counted, count);
       let pids = 0;
-      for (const pid of reader.pidsOn(group, owner)) pids += reader.has(group, pid) ? 1 : 0;
-      if (pids !== count) this.#reportMismatch(node, `pidsOn(${group}, ${owner})`, pids, count);
+      for (const serial of reader.serialsOn(group, owner))
+        pids += reader.has(group, makePid(owner, serial)) ? 1 : 0;
+      if (pids !== count) this.#reportMismatch(node, `serialsOn(${group}, ${owner})`, pids, count);
     }
     const here = reader.localMembers(group).length;
     const expected = perNode.get(node.id) ?? 0;

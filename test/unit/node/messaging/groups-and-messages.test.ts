@@ -424,11 +424,13 @@ describe.each([
     expect(() => a.groups.sharedMembers("")).toThrow(InvalidArgumentError);
   });
 
-  test("listing or picking group members returns copies that the caller may modify", async () => {
+  test("a caller may modify a list of members and a picked member, but not a listed one", async () => {
     const [a] = await new Shells("own members").startAll("a");
     a.groups.join("g", a.spawn(), { meta });
     const read = () => [...a.groups.members("g"), ...a.groups.localMembers("g"), a.groups.pick("g")];
-    for (const member of read()) Object.assign(member ?? {}, { joins: 7 });
+    for (const list of [a.groups.members("g"), a.groups.localMembers("g")])
+      expect(Object.isFrozen((list as object[]).pop())).toBe(true);
+    Object.assign(a.groups.pick("g") ?? {}, { joins: 7 });
     expect(read()).toMatchObject(Array(3).fill({ joins: 1, meta }));
   });
 });

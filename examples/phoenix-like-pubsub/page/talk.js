@@ -1,7 +1,7 @@
 import { latest } from "./latest.js";
 import { LongPoll, Presence, Socket } from "./phoenix.mjs";
 import { begin, fly, isNaming, showHint, showNodes, showPeople, showSelf, showStatus } from "./view.js";
-import { guestName, remember, remembered } from "./visitor.js";
+import { addressWith, guestName, remember, remembered } from "./visitor.js";
 
 /*
  * The visitor's side, by the official client. The client connects to one address again and again; that the next node is tried
@@ -79,6 +79,10 @@ begin({
     self.name = name;
     remember(self);
     sayName();
+  },
+  move(url) {
+    // Without a history entry, because Back would return to an older name and rating.
+    location.replace(url.startsWith(`${location.origin}/`) ? url : addressWith(url, self));
   },
   cheer(emoji) {
     if (visit.channel === undefined) showHint("Not sent, because the page is not connected.");

@@ -9,7 +9,7 @@ const HINT_MS = 4_000;
 
 const element = (id) => document.getElementById(id);
 
-/** @param on what the visitor does: `rate(number)`, `rename(text)`, `cheer(emoji)` */
+/** @param on what the visitor does: `rate(number)`, `rename(text)`, `cheer(emoji)`, `move(url)` */
 export function begin(on) {
   const rating = element("rating");
   const rate = () => {
@@ -23,6 +23,13 @@ export function begin(on) {
   name.addEventListener("change", () => {
     const text = name.value.trim();
     if (text !== "") on.rename(text);
+  });
+  element("nodes").addEventListener("click", (event) => {
+    const link = event.target.closest("a[href]");
+    // A new tab or window is another visitor.
+    if (link === null || event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    on.move(link.href);
   });
   for (const emoji of EMOJI) {
     const button = document.createElement("button");

@@ -79,6 +79,25 @@ test("the conference talk demo shows a visitor's latest rating across two open t
   await late.seesAverage("3.0");
 });
 
+test("the conference talk demo keeps a visitor who follows the footer to another node", async () => {
+  const ann = await visit("talk-1", "Ann & Ümit #1", PHONE);
+  const bob = await visit("talk-3", "Bob");
+  const id = await ann.page.locator("#people li", { hasText: "(you)" }).getAttribute("data-id");
+  // On the way back, the storage of talk-1 has an older rating.
+  for (const [node, rating] of [
+    ["talk-2", 8],
+    ["talk-1", 3],
+  ] as const) {
+    await ann.rate(rating);
+    await ann.page.getByRole("link", { name: node }).click();
+    await ann.page.waitForURL(talk.node(node).url);
+    await ann.connectedTo(node);
+    await expectAllVisitorsSee([ann, bob], [`Ann & Ümit #1 ${node}`, "Bob talk-3"]);
+    await bob.seesAverage(`${rating}.0`);
+    expect(await ann.page.locator("#people li", { hasText: "(you)" }).getAttribute("data-id")).toBe(id);
+  }
+});
+
 test("the conference talk demo page notifies a visitor who exceeds the emoji rate limit", async () => {
   const ann = await visit("talk-1", "Ann");
   const cheering = `for (let each = 0; each < 60; each += 1) document.querySelector("#emoji button").click()`;

@@ -360,6 +360,11 @@ export const watchQuery = scopeQuery.extend({
   key: z.string().optional().openapi({ description: "Only this name, group or node" }),
   prefix: z.string().default("").openapi({ description: "Only keys that start with this", example: "room:" }),
 });
+export const evictQuery = scopeQuery.extend({
+  pid: pid
+    .optional()
+    .openapi({ description: "The expected holder. If another process has the name, the answer is 409" }),
+});
 export const waitQuery = scopeQuery.extend({ timeoutMs: count(MAX_WAIT_MS).optional().openapi(INTEGER) });
 export const eventsQuery = z.object({
   after: z.coerce

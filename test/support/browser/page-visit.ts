@@ -59,3 +59,24 @@ export async function giveToken(page: Page, token: string): Promise<void> {
   await page.getByLabel("Token", { exact: true }).fill(token);
   await page.getByRole("button", { name: "Use" }).click();
 }
+
+/** Holds a page's date, while its timers keep running. It reloads, because the new clock cannot cancel the timers of the old one. */
+export async function holdTime(page: Page, atMs: number): Promise<void> {
+  await page.clock.setFixedTime(atMs);
+  await page.reload();
+}
+
+/**
+ * Moves the date after `holdTime`, and waits until the live page has redrawn.
+ *
+ * @returns the texts of these elements in that frame, or "" for a hidden one
+ */
+export async function setTime(page: Page, atMs: number, read: readonly string[] = []): Promise<string[]> {
+  await page.clock.setFixedTime(atMs);
+  return page.evaluate(`(async () => {
+    dispatchEvent(new Event("resize"));
+    for (const _ of [1, 2]) await new Promise(requestAnimationFrame);
+    const elements = ${JSON.stringify(read)}.map((where) => document.querySelector(where));
+    return elements.map(({ hidden, textContent }) => (hidden ? "" : textContent));
+  })()`);
+}

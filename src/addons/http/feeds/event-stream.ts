@@ -7,6 +7,8 @@ interface EventStreamOptions {
   readonly clock: Clock;
   /** How long the client may leave written data unread before the stream is closed, in milliseconds. */
   readonly stallMs: number;
+  /** Default: `PING_EVERY_MS`. */
+  readonly pingMs?: number | undefined;
   readonly headers?: Readonly<Record<string, string>>;
   readonly onWritable: () => void;
   readonly onClose: () => void;
@@ -82,7 +84,7 @@ export class SseStream {
   }
 
   #schedulePing(): void {
-    this.#cancelPing = this.#options.clock.after(PING_EVERY_MS, () => {
+    this.#cancelPing = this.#options.clock.after(this.#options.pingMs ?? PING_EVERY_MS, () => {
       if (this.isWritable) this.write(": still here\n\n");
       this.#schedulePing();
     });

@@ -1,7 +1,7 @@
 import { drawNames } from "./model/directory.js";
 import { summarizeHealth } from "./model/health.js";
 import { Model } from "./model/model.js";
-import { getJson, useToken } from "./network/api.js";
+import { currentToken, requestJson } from "./network/api.js";
 import { LiveStream } from "./network/live-stream.js";
 import { formatDuration, pluralize } from "./text/format.js";
 import { escapeInvisible, truncate } from "./text/safe-text.js";
@@ -18,7 +18,11 @@ import { closeStates } from "./views/type-states.js";
 
 const LISTS_EVERY_MS = 300;
 const TICK_MS = 1_000;
+/** The server pings every 2 s. After this long without data, the page warns. */
+const SILENT_MS = 5_000;
 const READY_EVERY_MS = 5_000;
+/** A slow check takes 2 s, and `/readyz` runs two rounds of them. */
+const READY_TIMEOUT_MS = 8_000;
 const APPLICATION_EVERY_MS = 2_000;
 /** How long a hidden tab keeps its connection. A browser allows only six connections per server across all tabs. */
 const HIDDEN_MS = 30_000;
@@ -29,14 +33,17 @@ const model = new Model();
 /** @type {import("./network/live-stream.js").Status} */
 let status = { kind: "connecting" };
 let statusAtMs = Date.now();
-let lastEventAtMs = Date.now();
+let contactAtMs = Date.now();
 let isDrawScheduled = false;
 let areListsDirty = true;
 let isListTimerSet = false;
 let listsDrawnAtMs = 0;
 /** @type {import("./views/application.js").Application | undefined} */
 let application;
+/** @type {{ ready: boolean, checks: { name: string, ok: boolean, detail: string }[] } | undefined} */
+let readiness;
 let isPolling = false;
+let isAskingReadiness = false;
 
 const search = /** @type {HTMLInputElement} */ (element("search"));
 const eventKind = /** @type {HTMLSelectElement} */ (element("event-kind"));
@@ -45,7 +52,6 @@ const internalSwitch = /** @type {HTMLInputElement} */ (element("internal"));
 let isTimelinePaused = false;
 
 const access = new Access(() => {
-  useToken(access.token);
   closeStates();
   restartInspection();
   // The new token may not allow the names of rooms.
@@ -53,7 +59,6 @@ const access = new Access(() => {
   live.start();
   invalidateLists();
 });
-useToken(access.token);
 
 const live = new LiveStream({
   url: `v1/watch/all?scope=${encodeURIComponent(scope)}`,
@@ -63,18 +68,20 @@ const live = new LiveStream({
     return () => clearTimeout(timer);
   },
   random: Math.random,
-  token: () => access.token,
+  token: currentToken,
   onEvents(events) {
-    lastEventAtMs = Date.now();
-    for (const { data, event } of events) model.applyEvent(event, data, lastEventAtMs);
-    invalidateLists();
+    contactAtMs = Date.now();
+    for (const { data, event } of events) model.applyEvent(event, data, contactAtMs);
+    if (events.length > 0) invalidateLists();
   },
   onStatus(newStatus) {
     if (newStatus.kind === "refused" && newStatus.status === 401)
       access.promptForToken(`The server says: ${newStatus.why}`);
     status = newStatus;
     statusAtMs = Date.now();
+    if (status.kind === "live") contactAtMs = statusAtMs;
     void pollApplication();
+    void pollReadiness();
     scheduleDraw();
   },
 });
@@ -156,17 +163,45 @@ function drawHeader() {
 
 /** @param {number} nowMs */
 function drawStatus(nowMs) {
-  const pill = element("status");
-  pill.dataset["state"] = status.kind;
-  setText(element("status-text"), statusText(nowMs));
-  const isStale = status.kind !== "live" && model.hello !== undefined;
+  const isSilent = status.kind === "live" && nowMs - contactAtMs > SILENT_MS;
+  element("status").dataset["state"] = isSilent ? "waiting" : status.kind;
+  setText(element("status-text"), isSilent ? "No answer" : statusText(nowMs));
+  drawReadiness(isSilent ? undefined : readiness);
+  const isStale = (isSilent || status.kind !== "live") && model.hello !== undefined;
   document.body.classList.toggle("stale", isStale);
   element("stale").hidden = !isStale;
+  const refusal = status.kind === "refused" && (status.status === 401 ? "needs a token" : "refuses it");
+  const age = formatDuration(nowMs - contactAtMs);
   if (isStale)
     setText(
       element("stale"),
-      `The server of this page does not answer. The data shown is ${formatDuration(nowMs - lastEventAtMs)} old.`,
+      `The server of this page ${refusal || "does not answer"}. The last contact was ${age} ago.`,
     );
+}
+
+/** @param {typeof readiness} answer */
+function drawReadiness(answer) {
+  const { checks = [{ name: "server", ok: false, detail: "The server does not answer." }], ready } =
+    answer ?? {};
+  const failed = checks.filter(({ ok }) => !ok).length;
+  const text = ready ? "Ready" : `Not ready: ${pluralize(failed, "check")} failed`;
+  element("ready").dataset["state"] = ready === undefined ? "unknown" : ready ? "ready" : "unready";
+  setText(element("ready-text"), ready === undefined ? "Readiness unknown" : text);
+  reconcile(
+    element("checks"),
+    checks,
+    ({ name }) => name,
+    () => {
+      const item = createElement("li");
+      item.append(createElement("b"), createElement("span"));
+      return item;
+    },
+    (item, { detail, name, ok }) => {
+      item.dataset["ok"] = String(ok);
+      setText(item.children[0], `${ok ? "✓" : "✕"} ${name}`);
+      setText(item.children[1], escapeInvisible(detail));
+    },
+  );
 }
 
 /** @param {number} nowMs */
@@ -194,12 +229,12 @@ function drawHealth(nodeMs) {
 async function pollApplication() {
   if (document.hidden || status.kind !== "live" || isPolling) return;
   isPolling = true;
-  const { token } = access;
+  const token = currentToken();
   // The page already shows elsewhere that the server is unreachable or needs a token.
   /** @type {typeof application} */
-  const fetched = await getJson("v1/application").catch(() => undefined);
+  const fetched = await requestJson("v1/application").catch(() => undefined);
   isPolling = false;
-  if (fetched === undefined || token !== access.token) return;
+  if (fetched === undefined || token !== currentToken()) return;
   application = fetched;
   recordTrends(fetched);
   model.workloads = new Map(fetched.nodes.map((workload) => [workload.node, workload]));
@@ -210,40 +245,20 @@ async function pollApplication() {
 async function pollUnanswered() {
   if (!document.hidden && status.kind === "live") {
     const url = `v1/strict-names?scope=${encodeURIComponent(scope)}&limit=1&after=~`;
-    const listing = await getJson(url).catch(() => undefined);
+    const listing = await requestJson(url).catch(() => undefined);
     if (listing !== undefined) drawCoverage("strict-coverage", "No current list from ", listing.unanswered);
   }
   setTimeout(pollUnanswered, APPLICATION_EVERY_MS);
 }
 
 async function pollReadiness() {
-  if (document.hidden) return;
-  const pill = element("ready");
-  try {
-    const response = await fetch("readyz", { cache: "no-store" });
-    const { checks, ready } = await response.json();
-    pill.dataset["state"] = ready ? "ready" : "unready";
-    const failed = checks.filter((/** @type {{ ok: boolean }} */ { ok }) => !ok).length;
-    setText(element("ready-text"), ready ? "Ready" : `Not ready: ${pluralize(failed, "check")} failed`);
-    reconcile(
-      element("checks"),
-      checks,
-      ({ name }) => name,
-      () => {
-        const item = createElement("li");
-        item.append(createElement("b"), createElement("span"));
-        return item;
-      },
-      (item, { detail, name, ok }) => {
-        item.dataset["ok"] = String(ok);
-        setText(item.children[0], `${ok ? "✓" : "✕"} ${name}`);
-        setText(item.children[1], escapeInvisible(detail));
-      },
-    );
-  } catch {
-    pill.dataset["state"] = "unknown";
-    setText(element("ready-text"), "Readiness unknown");
-  }
+  if (document.hidden || isAskingReadiness) return;
+  isAskingReadiness = true;
+  readiness = await fetch("readyz", { cache: "no-store", signal: AbortSignal.timeout(READY_TIMEOUT_MS) })
+    .then((response) => response.json())
+    .catch(() => undefined);
+  isAskingReadiness = false;
+  scheduleDraw();
 }
 
 for (const input of [search, eventKind, internalSwitch])
@@ -258,6 +273,13 @@ pauseButton.addEventListener("click", () => {
   invalidateLists();
 });
 element("inspect").addEventListener("toggle", restartInspection);
+addEventListener("keydown", ({ key }) => {
+  // A dialog closes by itself.
+  if (key !== "Escape" || document.querySelector("dialog[open]") !== null) return;
+  const panel = document.querySelector("#ready[open]") ?? document.activeElement?.closest("details[open]");
+  panel?.removeAttribute("open");
+  panel?.querySelector("summary")?.focus();
+});
 element("scope").addEventListener("change", (event) => {
   const chosen = /** @type {HTMLSelectElement} */ (event.target).value;
   location.search = new URLSearchParams({ scope: chosen }).toString();
@@ -279,6 +301,5 @@ new ResizeObserver(scheduleDraw).observe(element("picture"));
 setInterval(scheduleDraw, TICK_MS);
 setInterval(() => void pollReadiness(), READY_EVERY_MS);
 setInterval(() => void pollApplication(), APPLICATION_EVERY_MS);
-void pollReadiness();
 void pollUnanswered();
 live.start();

@@ -1,4 +1,4 @@
-import { createRoute, type z } from "@hono/zod-openapi";
+import { createRoute, type RouteConfig, type z } from "@hono/zod-openapi";
 import { requiredScope } from "../access.ts";
 import { problemView } from "../schemas.ts";
 
@@ -26,6 +26,10 @@ interface Endpoint<
   readonly body: B;
   /** The media type of the response. Default: JSON. */
   readonly media?: string;
+  /** Other media types of the success response. */
+  readonly otherMedia?: Readonly<Record<string, { readonly schema: z.ZodType }>>;
+  /** Other responses that are not problems. */
+  readonly otherStatuses?: RouteConfig["responses"];
 }
 
 /** Defines a route and its OpenAPI description. Every route reports errors as problem responses. */
@@ -93,9 +97,11 @@ function capitalize(word: string): string {
   return word.slice(0, 1).toUpperCase() + word.slice(1);
 }
 
-function responsesOf({ body, media, returns, status }: Endpoint<Method, string, object>): unknown {
+function responsesOf(spec: Endpoint<Method, string, object>): unknown {
+  const { body, media = "application/json", otherMedia, otherStatuses, returns, status } = spec;
   return {
-    [status]: { description: returns, content: { [media ?? "application/json"]: { schema: body } } },
+    [status]: { description: returns, content: { [media]: { schema: body }, ...otherMedia } },
+    ...otherStatuses,
     default: {
       description: "A problem, as defined by RFC 9457",
       content: { "application/problem+json": { schema: problemView } },

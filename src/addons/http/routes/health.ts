@@ -4,6 +4,7 @@ import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { rawEndpoint } from "./endpoint.ts";
 
 const check = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() });
+const health = z.object({ ready: z.boolean(), checks: z.array(check) });
 
 const livez = rawEndpoint({
   method: "get",
@@ -21,11 +22,16 @@ const readyz = rawEndpoint({
   path: "/readyz",
   tag: "health",
   summary: "Whether the node is ready for work",
-  description: "If it is not ready, the status is 503, and `checks` say why.",
   request: {},
   status: 200,
   returns: "It is ready",
-  body: z.object({ ready: z.boolean(), checks: z.array(check) }),
+  body: health,
+  otherStatuses: {
+    503: {
+      description: "It is not ready, and `checks` say why",
+      content: { "application/json": { schema: health } },
+    },
+  },
 });
 
 const metrics = rawEndpoint({
@@ -48,8 +54,8 @@ export function addHealthRoutes(
 ): void {
   app.openapi(livez, (c) => c.json({ ok: true }));
   app.openapi(readyz, async (c) => {
-    const health = await readiness.status();
-    return c.json(health, health.ready ? 200 : 503);
+    const status = await readiness.status();
+    return c.json(status, status.ready ? 200 : 503);
   });
   app.openapi(metrics, async (c) =>
     c.body(await registry.metrics(), 200, { "content-type": registry.contentType }),

@@ -23,6 +23,8 @@ const SSE = "text/event-stream";
 const REPLACED = "replaced";
 /** Number of recent timeline events sent to a new client of `/v1/watch/all`. */
 const INITIAL_TIMELINE_EVENTS = 200;
+/** The live page uses `/v1/watch/all`, and warns when these pings stop. */
+const WATCH_ALL_PING_MS = 2_000;
 
 const events = rawEndpoint({
   method: "get",
@@ -36,6 +38,8 @@ const events = rawEndpoint({
   returns:
     "Events of the kinds `message`, `call`, `down`, `nameClash`, `nameTakenOver`, `nameFreed`, `leaseLost`, `draining`, `ended`",
   body: schemas.eventsPage,
+  otherMedia: { [SSE]: { schema: z.string() } },
+  otherStatuses: { 204: { description: "The stream was replaced. Do not reconnect" } },
 });
 
 const watch = rawEndpoint({
@@ -97,7 +101,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
       // The timeline's epoch, which identifies the sequence that its entry numbers belong to.
       timeline: tableFeeds.feed("events", scope)?.head.epoch,
     });
-    streamFeeds(c, parts, [...feeds.values()], (stream, isAdmin) => {
+    const begin = (stream: SseStream, isAdmin: boolean) => {
       const timeline = { table: "events", latest: INITIAL_TIMELINE_EVENTS };
       return new CombinedStream({
         feeds,
@@ -107,7 +111,8 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
         isAdmin,
         lastEventId: c.req.header("last-event-id"),
       });
-    });
+    };
+    streamFeeds(c, parts, [...feeds.values()], begin, WATCH_ALL_PING_MS);
     return RESPONSE_ALREADY_SENT;
   });
   app.openapi(watch, async (c): Promise<Response> => {
@@ -151,6 +156,7 @@ function streamFeeds(
   { access, clock, limits, tableFeeds }: ServiceParts,
   feeds: readonly TableFeed[],
   begin: (stream: SseStream, isAdmin: boolean) => { pump(): void },
+  pingMs?: number,
 ): void {
   if (tableFeeds.watchers >= limits.watchers)
     throw new LimitExceededError("watchers", limits.watchers, "Too many clients are watching");
@@ -160,6 +166,7 @@ function streamFeeds(
     headers: headersOf(c),
     clock,
     stallMs: limits.stallMs,
+    pingMs,
     onWritable: () => watcher.pump(),
     onClose: () => unwatch(),
   });

@@ -22,7 +22,12 @@ import {
   type Scope,
   type ServiceAddress,
 } from "../../../index.ts";
-import { InvalidArgumentError, LimitExceededError, NoSuchNameError } from "../../../kernel/errors/errors.ts";
+import {
+  InvalidArgumentError,
+  LimitExceededError,
+  NameTakenError,
+  NoSuchNameError,
+} from "../../../kernel/errors/errors.ts";
 import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
 import { FOLLOWS_ROUTING } from "../../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
@@ -121,10 +126,13 @@ export class Operations {
     if (!isFreed) throw notHeld("name", name);
   }
 
-  /** Unregisters a name, regardless of which process holds it. */
-  async evict(scope: string, name: string): Promise<void> {
+  /** Unregisters a name. With `pid`, the holder's node compares it and frees the name in one step. */
+  async evict(scope: string, name: string, pid: string | undefined): Promise<void> {
     const { names } = this.#usableScope(scope);
-    if (!(await this.#withWaitLimit(() => names.unregister(name)))) throw new NoSuchNameError(name);
+    if (await this.#withWaitLimit(() => names.unregister(name, { pid: pid as Pid | undefined }))) return;
+    const holder = names.whereis(name)?.pid;
+    if (pid === undefined || holder === undefined || holder === pid) throw new NoSuchNameError(name);
+    throw new NameTakenError(name, holder, "The holder has changed. Check the new one before you evict it.");
   }
 
   async registerStrict(

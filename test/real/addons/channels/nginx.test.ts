@@ -1,44 +1,11 @@
-// Needs: nginx
-
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { ChannelsFixture, type ChannelsNode } from "../../../support/channels/channels-fixture.ts";
+import { ChannelsFixture } from "../../../support/channels/channels-fixture.ts";
 import { RawPoller } from "../../../support/channels/raw-poller.ts";
 import { RawSocket } from "../../../support/channels/raw-socket.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { firstResponse, placeFor, ServerProcess } from "../../../support/servers/server-process.ts";
-
-const [, RECIPE = ""] = /```nginx\n(.*?)```/s.exec(readFileSync("docs/channels.md", "utf8")) ?? [];
-
-/** A real nginx that runs the guide's recipe, with the test's addresses and paths. */
-class Nginx extends ServerProcess {
-  static async start(upstreams: readonly ChannelsNode[]): Promise<Nginx> {
-    const nginx = new Nginx(await placeFor("nginx"));
-    const ports = upstreams.map(({ port }) => port);
-    return nginx.begin(
-      RECIPE.replaceAll(/server \S+:3000/g, () => `server 127.0.0.1:${ports.shift()}`)
-        .replace("listen 80", `listen 127.0.0.1:${nginx.port}`)
-        .replace("/var/log/nginx", nginx.directory),
-    );
-  }
-
-  protected override command(configFile: string): readonly [string, ...string[]] {
-    return ["nginx", "-p", this.directory, "-c", configFile];
-  }
-
-  protected override configuration(recipe: string): readonly string[] {
-    const folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
-      (name) => `${name}_temp_path ${name};`,
-    );
-    const main = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
-    return [main, "http {", "access_log off;", ...folders, recipe, "}"];
-  }
-
-  protected override async answers(): Promise<boolean> {
-    return (await firstResponse(this.port, "not HTTP\r\n\r\n")) !== undefined;
-  }
-}
+import { Nginx } from "../../../support/servers/nginx.ts";
 
 let fixture: ChannelsFixture;
 let nginx: Nginx;
@@ -47,7 +14,13 @@ let origin: string;
 
 beforeAll(async () => {
   fixture = await ChannelsFixture.open();
-  nginx = await Nginx.start([await fixture.start(), await fixture.start()]);
+  const ports = [await fixture.start(), await fixture.start()].map(({ port }) => port);
+  nginx = await Nginx.start("docs/channels.md", (recipe, { directory, port }) =>
+    recipe
+      .replaceAll(/server \S+:3000/g, () => `server 127.0.0.1:${ports.shift()}`)
+      .replace("listen 80", `listen 127.0.0.1:${port}`)
+      .replace("/var/log/nginx", directory),
+  );
   origin = `http://127.0.0.1:${nginx.port}`;
 });
 

@@ -194,6 +194,21 @@ describe("ending an HTTP session", () => {
     });
   });
 
+  test("an eviction with a pid frees a name only from that process", async () => {
+    const admin = "admin-token-0123456789";
+    const { client, node } = await fixture.serve({ tokens: [{ scope: "admin", token: admin }] });
+    const owner = new HttpClient(client.url, { authorization: `Bearer ${admin}` });
+    const evict = (pid: string) => owner.ask("DELETE", `/v1/names/chief?${new URLSearchParams({ pid })}`);
+    const { pid } = await node.names.register("chief", node.spawn());
+    expect(await evict(node.spawn().pid)).toMatchObject({
+      status: 409,
+      body: { code: "NAME_TAKEN", holder: pid },
+    });
+    for (const invalid of ["", "web"]) expect((await evict(invalid)).status).toBe(400);
+    expect(node.names.whereis("chief")?.pid).toBe(pid);
+    expect([(await evict(pid)).status, (await evict(pid)).status]).toEqual([200, 404]);
+  });
+
   test("an HTTP session is notified when another client unregisters one of its names", async () => {
     const admin = "admin-token-0123456789";
     const { client } = await fixture.serve({ tokens: [{ scope: "admin", token: admin }] });

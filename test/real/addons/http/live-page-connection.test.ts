@@ -58,12 +58,12 @@ describe("the live page's connection", () => {
     await says(page, "#ready-text", "Ready");
     proxy.cut();
     await says(page, "#status-text", /^Reconnecting in \d+ s$/);
-    await says(page, "#stale", /^The server of this page does not answer\. The data shown is .+ old\.$/);
+    await says(page, "#stale", /^The server of this page does not answer\. The last contact was .+ ago\.$/);
     await node.names.register("second", node.spawn());
     proxy.heal();
     await says(page, "#name-rows", "second");
     await says(page, "#status-text", /^Live$/);
-    expect(await page.locator("#stale").isVisible()).toBe(false);
+    await page.locator("#stale").waitFor({ state: "hidden" });
     expect((await textOf(page, "#timeline")).match(/first/g)).toHaveLength(1);
     expect(opened?.problems).toEqual([]);
     await service.close();

@@ -67,6 +67,17 @@ test("/openapi.json is valid, and documents every route with its errors and exam
     expect([name, hasExample(schema)]).toEqual([name, true]);
 });
 
+test("/openapi.json lists the answers that are neither plain JSON nor problems", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { client } = await fixture.serve();
+  expect((await client.get("/openapi.json")).body["paths"]).toMatchObject({
+    "/readyz": { get: { responses: { 503: { content: { "application/json": {} } } } } },
+    "/v1/sessions/{session}/events": {
+      get: { responses: { 200: { content: { "application/json": {}, "text/event-stream": {} } }, 204: {} } },
+    },
+  });
+});
+
 function hasExample(schema: Schema): boolean {
   const parts = [...Object.values(schema.properties ?? {}), ...(schema.anyOf ?? []), ...(schema.oneOf ?? [])];
   return schema.example !== undefined || schema.$ref !== undefined || parts.some(hasExample);

@@ -1,7 +1,8 @@
 import { formatJson, pluralize } from "../text/format.js";
 import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
-import { createElement, element, reconcile, setText } from "../views/dom.js";
+import { createElement, element, isInUse, keysInUse, reconcile, setText } from "../views/dom.js";
 import { SINGLETON_PREFIX } from "./internal-names.js";
+import { topMatches } from "./search.js";
 
 /**
  * @typedef {import("./model.js").Model} Model
@@ -18,46 +19,10 @@ const META_CHARS = 64;
 const META_OPEN_CHARS = 20_000;
 
 /**
- * Returns the first `limit` matching items in sort order, and the total number of matches.
- *
- * @template T
- * @param {Iterable<T>} items
- * @param {(item: T) => boolean} matches
- * @param {(a: T, b: T) => boolean} isBefore
- * @param {number} limit
- * @returns {{ first: T[], count: number }}
- */
-export function topMatches(items, matches, isBefore, limit) {
-  /** @type {T[]} */
-  const first = [];
-  let count = 0;
-  for (const item of items) {
-    if (!matches(item)) continue;
-    count += 1;
-    const last = first[limit - 1];
-    if (last !== undefined && !isBefore(item, last)) continue;
-    let low = 0;
-    let high = first.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const other = first[middle];
-      if (other !== undefined && isBefore(item, other)) high = middle;
-      else low = middle + 1;
-    }
-    first.splice(low, 0, item);
-    if (first.length > limit) first.pop();
-  }
-  return { first, count };
-}
-
-/**
  * @param {Model} model
  * @param {DirectoryOptions} options
  */
 export function drawNames(model, { canEvict, evict, text }) {
-  const needle = text.toLowerCase();
-  const matches = (/** @type {NameRow} */ { name, pid }) =>
-    needle === "" || containsText(name, needle) || containsText(pid, needle);
   element("names").classList.toggle("evicting", canEvict);
   for (const { id, noteId, noun, onEvict, rows } of [
     { id: "name", noteId: "names-note", noun: "name", rows: [...model.names.values()], onEvict: evict },
@@ -70,8 +35,15 @@ export function drawNames(model, { canEvict, evict, text }) {
     card.hidden = rows.length === 0 && !card.matches(".used") && !isPartial;
     // A family has its own row, and its many names would push out all others.
     const listed =
-      needle !== "" || model.showsInternal ? rows : rows.filter(({ name }) => !isFamilyJob(model, name));
-    const { count, first } = topMatches(listed, matches, (a, b) => a.name < b.name, MAX_NAMES);
+      text !== "" || model.showsInternal ? rows : rows.filter(({ name }) => !isFamilyJob(model, name));
+    const inUse = keysInUse(element(`${id}-rows`));
+    const { count, first } = topMatches(listed, {
+      text,
+      textsOf: ({ name, pid }) => [name, pid],
+      isBefore: (a, b) => a.name < b.name,
+      isKept: ({ name }) => inUse.has(name),
+      limit: MAX_NAMES,
+    });
     reconcile(
       element(`${id}-rows`),
       first,
@@ -97,14 +69,6 @@ export function drawNames(model, { canEvict, evict, text }) {
 function isFamilyJob({ groups }, name) {
   const candidates = [...(groups.get(SINGLETON_PREFIX + name)?.values() ?? [])];
   return candidates.some(({ internal, meta }) => internal && "family" in Object(meta));
-}
-
-/**
- * @param {string} text
- * @param {string} needle in lower case
- */
-export function containsText(text, needle) {
-  return text.toLowerCase().includes(needle);
 }
 
 /**
@@ -183,31 +147,30 @@ export function isJsonEqual(a, b) {
 }
 
 /**
+ * Shows metadata. Long metadata can be opened, and is updated in place, so that it stays open and keeps the focus.
+ *
  * @param {Element} cell
  * @param {unknown} meta
  */
 export function setMeta(cell, meta) {
-  if (meta === null || meta === undefined) {
-    cell.replaceChildren();
-    return;
-  }
-  const text = JSON.stringify(meta);
+  const text = meta === null || meta === undefined ? "" : JSON.stringify(meta);
   const short = truncate(escapeInvisible(text.slice(0, 2 * META_CHARS)), META_CHARS);
-  if (text.length <= META_CHARS) {
-    cell.replaceChildren(createElement("code", "", short));
+  if (text.length <= META_CHARS && !isInUse(cell)) {
+    cell.replaceChildren(...(text === "" ? [] : [createElement("code", "", short)]));
     return;
   }
-  const details = createElement("details");
-  const summary = createElement("summary");
-  summary.append(
-    createElement("code", "", short),
-    createElement("small", "", ` ${pluralize(text.length, "character")}`),
-  );
-  details.append(summary);
+  const details = cell.querySelector("details") ?? createElement("details");
+  if (details.parentElement === null) {
+    details.appendChild(createElement("summary")).append(createElement("code"), createElement("small"));
+    details.append(createElement("pre"));
+    cell.replaceChildren(details);
+  }
+  const [code, size, full] = details.querySelectorAll("code, small, pre");
+  if (code === undefined || size === undefined || full === undefined) return;
+  setText(code, short);
+  setText(size, ` ${pluralize(text.length, "character")}`);
   // Render the full metadata lazily, because most rows are never expanded.
-  details.addEventListener("toggle", () => {
-    if (!details.open || details.children.length > 1) return;
-    details.append(createElement("pre", "", formatJson(meta, META_OPEN_CHARS)));
-  });
-  cell.replaceChildren(details);
+  const fill = () => setText(full, details.open ? formatJson(meta, META_OPEN_CHARS) : "");
+  details.ontoggle = fill;
+  fill();
 }

@@ -21,22 +21,23 @@ export function useToken(token) {
   accessToken = token;
 }
 
-export function hasToken() {
-  return accessToken !== undefined;
+export function currentToken() {
+  return accessToken;
 }
 
 /**
  * @param {string} url
- * @param {AbortSignal} [signal]
+ * @param {{ method?: string, signal?: AbortSignal }} [options]
  * @returns {Promise<any>}
  * @throws {ApiError}
  */
-export async function getJson(url, signal) {
+export async function requestJson(url, { method = "GET", signal } = {}) {
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   /** @type {Record<string, string>} */
   const headers = accessToken === undefined ? {} : { authorization: `Bearer ${accessToken}` };
   try {
     const response = await fetch(url, {
+      method,
       cache: "no-store",
       headers,
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),

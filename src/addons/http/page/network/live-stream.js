@@ -12,11 +12,11 @@ import { SseParser } from "./sse.js";
  * @property {(ms: number, run: () => void) => () => void} after
  * @property {() => number} random
  * @property {() => string | undefined} token
- * @property {(events: readonly SseEvent[]) => void} onEvents
+ * @property {(events: readonly SseEvent[]) => void} onEvents also called for a ping, with no events
  * @property {(status: Status) => void} onStatus
  */
 
-/** Timeout for a silent stream. The server pings every 15 s, and a connection to a dead server does not close by itself. */
+/** Timeout for a silent stream. It is long, because a busy server needs time for a large table. A connection to a dead server does not close by itself. */
 const IDLE_TIMEOUT_MS = 40_000;
 const FIRST_RETRY_MS = 1_000;
 const MAX_RETRY_MS = 15_000;
@@ -109,8 +109,7 @@ export class LiveStream {
         idleTimer.reset();
         const events = parser.push(decoder.decode(value, { stream: true }));
         this.#retryMs = parser.retryMs ?? this.#retryMs;
-        if (events.length === 0) continue;
-        this.#failures = 0;
+        if (events.length > 0) this.#failures = 0;
         onEvents(events);
         // Advance the id only after the events were handled, so that they are resent after a failure.
         this.#lastEventId = events.at(-1)?.id || this.#lastEventId;

@@ -1,3 +1,4 @@
+import { topMatches } from "../model/search.js";
 import { describeVerdict, pluralize, toPlainText, userText } from "../text/format.js";
 import { createElement, element, reconcile, setParts, setText } from "./dom.js";
 
@@ -17,18 +18,15 @@ const TONE_ICONS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠",
  * @param {{ text: string, kind: string }} filter
  */
 export function drawTimeline(model, { kind, text }) {
-  const needle = text.toLowerCase();
   const { missed } = model.timeline;
   const entries = model.timeline.entries.filter(({ isInternal }) => model.showsInternal || !isInternal);
   const matchesKind = (/** @type {Entry} */ entry) =>
     kind === "" || entry.kind === kind || (kind === "moves" && entry.tone === "moved");
-  const matchesText = (/** @type {Entry} */ { names, parts }) =>
-    needle === "" ||
-    toPlainText(parts).toLowerCase().includes(needle) ||
-    names.some((name) => name.toLowerCase().includes(needle));
-  const shown = entries
-    .filter((entry) => matchesKind(entry) && matchesText(entry))
-    .slice(0, MAX_VISIBLE_ENTRIES);
+  const { first: shown } = topMatches(entries.filter(matchesKind), {
+    text,
+    textsOf: ({ names, parts }) => [toPlainText(parts), ...names],
+    limit: MAX_VISIBLE_ENTRIES,
+  });
   reconcile(
     element("timeline"),
     shown,

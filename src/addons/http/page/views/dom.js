@@ -83,20 +83,37 @@ export function reconcile(parent, items, keyOf, create, update) {
     element.remove();
     children.delete(key);
   }
-  const focused = document.activeElement;
   let cursor = parent.firstElementChild;
   for (const item of items) {
     const key = keyOf(item);
     const element = children.get(key) ?? create(item);
     children.set(key, element);
-    if (cursor !== null && element === cursor) cursor = cursor.nextElementSibling;
+    // A move would take the focus out of an element, and reset its scrolling. So the others move around it.
+    if (element === cursor || element.contains(document.activeElement)) cursor = element.nextElementSibling;
     else parent.insertBefore(element, cursor);
     // Update after insertion, so that the element can be measured.
     update(element, item);
   }
-  // Moving an element takes the focus out of it.
-  if (focused instanceof HTMLElement && focused !== document.activeElement && parent.contains(focused))
-    focused.focus({ preventScroll: true });
+}
+
+/**
+ * True if the user has opened or focused something in this element.
+ *
+ * @param {Element} target
+ */
+export function isInUse(target) {
+  return target.contains(document.activeElement) || target.querySelector("details[open]") !== null;
+}
+
+/**
+ * Returns the keys of the children in use, which a list must keep when other rows push them beyond its limit.
+ *
+ * @param {Element} parent
+ */
+export function keysInUse(parent) {
+  return new Set(
+    [...(childrenByParent.get(parent) ?? [])].flatMap(([key, child]) => (isInUse(child) ? key : [])),
+  );
 }
 
 /** @type {Readonly<Record<"AP" | "CP", string>>} */

@@ -1,14 +1,8 @@
-import {
-  containsText,
-  formatCountNote,
-  isJsonEqual,
-  NAME_CHARS,
-  setMeta,
-  topMatches,
-} from "../model/directory.js";
+import { formatCountNote, isJsonEqual, NAME_CHARS, setMeta } from "../model/directory.js";
+import { topMatches } from "../model/search.js";
 import { pluralize } from "../text/format.js";
 import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
-import { createElement, element, reconcile, setText } from "./dom.js";
+import { createElement, element, keysInUse, reconcile, setText } from "./dom.js";
 import { OpenRows, partsOfRow } from "./open-rows.js";
 
 /**
@@ -30,7 +24,6 @@ const renderedMembers = new WeakMap();
  * @param {string} text the search
  */
 export function drawGroups(model, text) {
-  const needle = text.toLowerCase();
   /** @type {Group[]} */
   const groups = [];
   for (const [group, members] of model.groups)
@@ -38,19 +31,19 @@ export function drawGroups(model, text) {
   const card = element("group-card");
   if (model.programGroups.size > 0) card.classList.add("used");
   card.hidden = groups.length === 0 && !card.classList.contains("used");
-  const matches = (/** @type {Group} */ { group }) => needle === "" || containsText(group, needle);
-  const { count, first } = topMatches(
-    groups,
-    matches,
-    (a, b) => a.members.size > b.members.size || (a.members.size === b.members.size && a.group < b.group),
-    MAX_GROUPS,
-  );
-  // An open group stays in the list when others outgrow it.
-  const outgrown = groups.filter((row) => openGroups.has(row.group) && matches(row) && !first.includes(row));
-  const largest = Math.max(1, first[0]?.members.size ?? 1);
+  const inUse = keysInUse(element("group-rows"));
+  const { count, first } = topMatches(groups, {
+    text,
+    textsOf: ({ group }) => [group],
+    isBefore: (a, b) =>
+      a.members.size > b.members.size || (a.members.size === b.members.size && a.group < b.group),
+    isKept: ({ group }) => inUse.has(group),
+    limit: MAX_GROUPS,
+  });
+  const largest = Math.max(1, ...first.map(({ members }) => members.size));
   reconcile(
     element("group-rows"),
-    [...first, ...outgrown],
+    first,
     ({ group }) => group,
     ({ group }) => createGroupRow(model, group),
     (item, { members }) => {
@@ -99,20 +92,22 @@ function createGroupRow(model, group) {
 function drawMembers(body, members) {
   const [filter, list, note] = body.children;
   if (!(filter instanceof HTMLInputElement) || list === undefined || note === undefined) return;
-  const needle = filter.value.trim().toLowerCase();
-  filter.hidden = members.size <= MAX_MEMBERS && needle === "" && filter !== document.activeElement;
-  const { count, first } = topMatches(
-    members.values(),
-    ({ pid }) => needle === "" || containsText(pid, needle),
+  const text = filter.value.trim();
+  filter.hidden = members.size <= MAX_MEMBERS && text === "" && filter !== document.activeElement;
+  const inUse = keysInUse(list);
+  const { count, first } = topMatches(members.values(), {
+    text,
+    textsOf: ({ node, pid }) => [pid, nodeName(node)],
     // Serial numbers have no leading zeros, so the shorter one is the older process.
-    (a, b) =>
+    isBefore: (a, b) =>
       a.node !== b.node
         ? a.node < b.node
         : a.pid.length !== b.pid.length
           ? a.pid.length < b.pid.length
           : a.pid < b.pid,
-    MAX_MEMBERS,
-  );
+    isKept: ({ pid }) => inUse.has(pid),
+    limit: MAX_MEMBERS,
+  });
   reconcile(list, first, ({ pid }) => pid, createMember, updateMember);
   setText(note, formatCountNote(count, first.length, members.size, "member"));
 }

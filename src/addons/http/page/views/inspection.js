@@ -1,4 +1,4 @@
-import { getJson } from "../network/api.js";
+import { requestJson } from "../network/api.js";
 import {
   formatBytes,
   formatDuration,
@@ -65,7 +65,7 @@ export function restartInspection() {
   if (!element("inspect").hasAttribute("open")) return;
   void refreshWhileOpen(lists, PAUSE_MS, async () => {
     try {
-      const { nodes, ...result } = await getJson("v1/inspect?limit=5&windowMs=1000", signal);
+      const { nodes, ...result } = await requestJson("v1/inspect?limit=5&windowMs=1000", { signal });
       show(Object.values(result).flat().length === 0 ? "Nothing to report." : "", result, nodes);
     } catch (error) {
       const { message, status } = /** @type {import("../network/api.js").ApiError} */ (error);

@@ -5,11 +5,6 @@ export class OpenRows {
   /** @type {Set<string>} */
   #keys = new Set();
 
-  /** @param {string} key */
-  has(key) {
-    return this.#keys.has(key);
-  }
-
   /**
    * Creates a row that opens by mouse and keyboard. Its body exists only while it is open.
    *

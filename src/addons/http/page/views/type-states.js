@@ -1,4 +1,4 @@
-import { ApiError, getJson, hasToken } from "../network/api.js";
+import { ApiError, currentToken, requestJson } from "../network/api.js";
 import { formatJson, pluralize } from "../text/format.js";
 import { escapeInvisible, truncate } from "../text/safe-text.js";
 import { createElement, reconcile, setText } from "./dom.js";
@@ -42,7 +42,7 @@ function showKeys(body, type) {
   const note = createElement("p", "quiet", NEEDS_ADMIN);
   note.role = "status";
   body.append(note);
-  if (!hasToken()) return;
+  if (currentToken() === undefined) return;
   const prefix = createElement("input");
   prefix.placeholder = "Keys that start with…";
   prefix.setAttribute("aria-label", "Keys that start with");
@@ -60,10 +60,10 @@ function showKeys(body, type) {
     setText(note, "Reading the keys…");
     const failure = await current.readMore().then(() => undefined, describeError);
     if (current !== listing) return;
-    const { isComplete, keys, unreadable } = current;
+    const { exact, isComplete, keys, unreadable } = current;
     reconcile(
       list,
-      [...keys].sort(([a], [b]) => (a < b ? -1 : 1)),
+      [...keys].sort(([a], [b]) => (a === exact || (b !== exact && a < b) ? -1 : 1)),
       ([json]) => json,
       ([json, key]) => createKeyRow(openKeys, type, json, key),
       () => {},
@@ -89,6 +89,8 @@ class KeyListing {
   keys = new Map();
   unreadable = 0;
   isComplete = false;
+  /** The JSON of the key that equals the prefix. @type {string | undefined} */
+  exact;
   #type;
   #query = new URLSearchParams({ limit: String(KEYS_PER_STEP) });
   /** @type {Promise<void> | undefined} */
@@ -100,7 +102,9 @@ class KeyListing {
    */
   constructor(type, prefix) {
     this.#type = type;
-    if (prefix !== "") this.#query.set("prefix", prefix);
+    if (prefix === "") return;
+    this.#query.set("prefix", prefix);
+    this.exact = JSON.stringify(prefix);
   }
 
   readMore() {
@@ -114,12 +118,18 @@ class KeyListing {
     const goal = this.keys.size + KEYS_PER_STEP;
     for (let pages = 0; pages < MAX_PAGES && this.keys.size < goal && !this.isComplete; pages += 1) {
       /** @type {{ keys: Key[], next?: string, unreadable?: string[] }} */
-      const { keys, next, unreadable = [] } = await getJson(statesUrl(this.#type, `?${this.#query}`));
+      const { keys, next, unreadable = [] } = await requestJson(statesUrl(this.#type, `?${this.#query}`));
       for (const key of keys) this.keys.set(JSON.stringify(key), key);
       this.unreadable += unreadable.length;
       this.isComplete = next === undefined;
       this.#query.set("after", next ?? "");
     }
+    // A store lists keys in any order, so the exact match may be on a later page.
+    if (this.exact === undefined || this.isComplete || this.keys.has(this.exact)) return;
+    const found = await requestJson(statesUrl(this.#type, `/${encodeURIComponent(this.exact)}`)).catch(
+      () => undefined,
+    );
+    if (found !== undefined) this.keys.set(this.exact, found.key);
   }
 }
 
@@ -142,7 +152,9 @@ function createKeyRow(openKeys, type, keyJson, key) {
     body.append(line, json);
     const load = async () => {
       try {
-        const { alarmMs, state, version } = await getJson(statesUrl(type, `/${encodeURIComponent(keyJson)}`));
+        const { alarmMs, state, version } = await requestJson(
+          statesUrl(type, `/${encodeURIComponent(keyJson)}`),
+        );
         const alarm =
           typeof alarmMs === "number" ? ` · alarm at ${new Date(alarmMs).toLocaleString("en-GB")}` : "";
         setText(facts, `version ${version}${alarm}`);

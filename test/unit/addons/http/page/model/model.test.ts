@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { topMatches } from "../../../../../../src/addons/http/page/model/directory.js";
 import { missingNodes, summarizeHealth } from "../../../../../../src/addons/http/page/model/health.js";
 import { Model } from "../../../../../../src/addons/http/page/model/model.js";
+import { topMatches } from "../../../../../../src/addons/http/page/model/search.js";
 import { toPlainText } from "../../../../../../src/addons/http/page/text/format.js";
 import { EventBuilder, nodeOf, pidOf, START_MS, silent } from "./event-builder.ts";
 
@@ -242,10 +242,19 @@ describe("the live page's model", () => {
 describe("topMatches", () => {
   test("the live page's search returns the first matches in sorted order, and counts all matches", () => {
     const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
-    const isEven = (number: number) => number % 2 === 0;
-    const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);
-    const sorted = numbers.filter(isEven).sort((a, b) => a - b);
+    const search = { text: "7", textsOf: (number: number) => [`#${number}`], limit: 50 };
+    const { count, first } = topMatches(numbers, { ...search, isBefore: (one, other) => one < other });
+    const sorted = numbers.filter((number) => `${number}`.includes("7")).sort((a, b) => a - b);
     expect(count).toBe(sorted.length);
     expect(first).toEqual(sorted.slice(0, 50));
+  });
+
+  test("the live page's search puts the exact match first, and keeps rows in use beyond the limit", () => {
+    const names = ["b:Leader", "a:leader", "LEADER", "other", "Leader", "c:leader", "d:leader"];
+    const isKept = (name: string) => ["other", "Leader", "d:leader"].includes(name);
+    expect(topMatches(names, { text: "Leader", textsOf: (name) => [name], isKept, limit: 3 })).toEqual({
+      first: ["Leader", "LEADER", "b:Leader", "d:leader"],
+      count: 6,
+    });
   });
 });

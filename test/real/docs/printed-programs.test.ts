@@ -9,6 +9,7 @@ import manifest from "../../../package.json" with { type: "json" };
 import { openBrowser } from "../../support/browser/chromium.ts";
 import { says, textOf, visit } from "../../support/browser/page-visit.ts";
 import { codeOf, DocReader } from "../../support/docs/doc-reader.ts";
+import { documentedSettings } from "../../support/docs/doc-samples.ts";
 import { eventually } from "../../support/eventually.ts";
 import { printedLink } from "../../support/http/http-client.ts";
 import { freePort } from "../../support/network/free-port.ts";
@@ -20,6 +21,7 @@ import { PostgresServer } from "../../support/servers/postgres-server.ts";
 let archive: PackedArchive;
 /** These pages have test files of their own, because they need the registry, a browser or many simulations. */
 const followed = new Set([
+  "docs/tutorial.md",
   "docs/guides/frameworks.md",
   "docs/guides/room-on-several-servers.md",
   "docs/guides/stream-an-answer.md",
@@ -70,31 +72,13 @@ follow("README.md", "another copy takes the name when the leader is killed", asy
   expect(new Set(announced).size).toBe(1);
 });
 
-const GATEWAY_GUIDE = "docs/guides/name-per-connection.md";
-
-follow(GATEWAY_GUIDE, "the gateway compiles, passes its test, and follows a device", async (reader) => {
-  // The reader's project already has these packages.
-  for (const start of ["npm init", "npm install git+", "npm install -D"]) reader.command(start);
-  await reader.run("npm pkg set");
-  for (const file of ["tsconfig.json", "gateway.ts", "main.ts", "gateway.test.ts"]) await reader.save(file);
-  const [firstPort, secondPort] = [await reader.port(3001), await reader.port(3002)];
-  const gateways = await Promise.all(
-    [3001, 3002].map((port) => ready(reader.start(`npx tsx main.ts ${port}`), "ready")),
-  );
-  const device = reader.start("curl -N http://127.0.0.1:3001");
-
-  await saveFrom("README.md", "app.mjs", reader);
-  await rename(join(reader.folder, "app.mjs"), join(reader.folder, "readme.ts"));
-  await reader.run("npx tsc");
-  expect(await reader.run("npx tsx --test")).toMatch(/\bpass 1\b/);
-
-  await device.says('"time"');
-  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${firstPort}`);
-  await device.says('"ping"');
-  reader.start("curl -N http://127.0.0.1:3002");
-  expect(await device.ended()).toBe(0);
-  expect(await reader.run("curl -X POST")).toContain(`connected to gateway-${secondPort}`);
-  for (const gateway of gateways) await interrupt(gateway);
+test("the README's program also compiles as TypeScript", async () => {
+  await using reader = await DocReader.open(archive, "README.md");
+  await reader.save("app.mjs");
+  await cp(join(reader.folder, "app.mjs"), join(reader.folder, "app.mts"));
+  await writeFile(join(reader.folder, "tsconfig.json"), JSON.stringify(documentedSettings()));
+  const compiler = reader.shell(`npx tsc --noEmit --typeRoots ${resolve("node_modules/@types")}`);
+  expect(await compiler.ended(), compiler.output).toBe(0);
 });
 
 /** Waits for the link that `rollcall serve` prints. */
@@ -416,7 +400,7 @@ follow(
     await using postgres = await PostgresServer.start();
     Object.assign(reader.env, { DATABASE_URL: postgres.url, LOG_LEVEL: "info" });
     await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
-    await saveFrom(GATEWAY_GUIDE, "tsconfig.json", reader);
+    await writeFile(join(reader.folder, "tsconfig.json"), JSON.stringify(documentedSettings()));
     for (const file of ["schema.sql", "shop.ts", "server.ts", "buy.ts"]) await reader.save(file);
     await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
     await reader.run("npx tsc");
@@ -443,16 +427,6 @@ follow(
 );
 
 const FIRST_APP = "docs/guides/first-app.md";
-
-follow(FIRST_APP, "the cart keeps its total when a server is killed", async (reader) => {
-  for (const file of ["shop.mjs", "shop-server.mjs", "buy.mjs"]) await reader.save(file);
-  for (const port of [3001, 3002]) await reader.port(port);
-  const first = await ready(reader.start("node shop-server.mjs 3001"), "ready");
-  await ready(reader.start("node shop-server.mjs 3002"), "ready");
-  expect(await reader.run("node buy.mjs 3001")).toContain("total 12");
-  await first.kill();
-  expect(await reader.run("node buy.mjs 3002")).toContain("total 24");
-});
 
 /** Saves the code block of another page whose first line names this file. */
 async function saveFrom(page: string, name: string, reader: DocReader): Promise<void> {

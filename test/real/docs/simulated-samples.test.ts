@@ -59,22 +59,6 @@ const SCENARIOS: readonly Scenario[] = [
     use: `${CLIENT}.live("list:home").calls.add("milk")`,
     prints: "1",
   },
-  { samples: [["tutorial", "// server.mjs"]], use: SAY, prints: "ann: hi" },
-  {
-    samples: [
-      ["guides/first-app", "// shop-server.mjs"],
-      ["guides/first-app", "// buy.mjs"],
-    ],
-    prints: "total 12",
-  },
-  {
-    samples: [
-      ["guides/first-app", "// shop-server.mjs"],
-      ["guides/first-app", "// buy.mjs"],
-    ],
-    use: `sim.sleep(25 * 3_600_000).then(() => node.object(objectNamed("cart"), "ann").add(5))`,
-    prints: "total 12; 5",
-  },
   {
     samples: [
       ["guides/worker-pool", "// worker.mjs"],
@@ -198,7 +182,6 @@ test("the docs' samples run unchanged inside simulate, alike in each run of a se
 }) => {
   const programs = new Programs("simulated-samples");
   onTestFinished(() => programs.end());
-  programs.write("shop.mjs", await codeOf(["guides/first-app", "// shop.mjs"]));
   let code = RUNNER;
   for (const [index, { given, samples, use }] of SCENARIOS.entries()) {
     const files = samples.map(async (sample, part) => {

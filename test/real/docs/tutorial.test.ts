@@ -258,7 +258,10 @@ async function crashAndDeploy(terminals: Terminals): Promise<void> {
   await expectToServe(3002);
   await terminals.start(3001);
 
-  for (const [old, other] of [[3002, 3001], [3001, 3002]] as const) {
+  for (const [old, other] of [
+    [3002, 3001],
+    [3001, 3002],
+  ] as const) {
     const sending = eventually(async () => {
       await send(other);
       return terminals.gateway(old).hasEnded;

@@ -11,11 +11,14 @@ import { S3ObjectStore } from "./store.ts";
 
 /** The options of `s3Objects`. */
 export interface S3ObjectsOptions {
-  /** A client of `@aws-sdk/client-s3`. You create and destroy it. */
+  /** A client of `@aws-sdk/client-s3`. You create and destroy it. It needs no timeouts. */
   readonly client: S3Client;
   /** The name of an existing bucket. */
   readonly bucket: string;
-  /** The prefix of all keys in the bucket. Clusters that share a bucket each need their own prefix. Default `rollcall/`. */
+  /**
+   * The prefix of all keys in the bucket. Clusters that share a bucket each need their own prefix. Default `rollcall/`. Some
+   * servers normalize `/shop/` or `shop//` to `shop/`, so clusters with these prefixes would share their objects.
+   */
   readonly prefix?: string | undefined;
 }
 
@@ -33,7 +36,13 @@ const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
 
 /**
  * Keeps the states of objects in a bucket of Amazon S3, or of an S3-compatible server with conditional writes. A save takes as
- * long as a request to the bucket, so this is for objects that change rarely. See `docs/s3.md`.
+ * long as a request to the bucket, so this is for objects that change rarely. See `docs/object-stores.md`.
+ *
+ * Starting an object takes one `GET` and one `PUT`. A save takes one `PUT`, or two and a `DELETE` if it changes the alarm. MinIO
+ * from before September 2025 needs an extra `GET` per save. With `onAlarm`, each host searches for alarms every 30 s.
+ *
+ * A deleted object leaves a file of about 200 bytes, so that a late save cannot bring it back. You may delete it a day later.
+ * In a split, continuous saves by an object's old owner can delay its start on the new one, because both write the same file.
  *
  * @throws InvalidArgumentError naming the invalid option
  */

@@ -73,6 +73,8 @@ export interface StoreRequest {
  * Rollcall's own stores accept keys of up to 1,024 bytes as JSON, and type names of up to 512 bytes. If you call their methods
  * without a `request`, they time out after 10 s plus 1 s per MB saved.
  *
+ * A store that wraps another must forward each method's last argument, `request`, which says how long Rollcall waits.
+ *
  * To test the store, a new host may claim the key `rollcall.store-probe` without saving. The store may reject that key.
  */
 export interface ObjectStore {

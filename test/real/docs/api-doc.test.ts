@@ -39,7 +39,6 @@ const REFERENCE_PAGES = [
   "clashes.md",
   "strict-names.md",
   "streams.md",
-  "singletons.md",
   "stopping.md",
   "typed-names.md",
 ];

@@ -292,8 +292,9 @@ test("the live page's first screen shows the tutorial's chat and the guide's ser
   expect(problems).toEqual([]);
 });
 
-follow("docs/guides/job-per-tenant.md", "the jobs spread out, and survive a kill", async (reader) => {
-  for (const file of ["pollers.mjs", "main.mjs", "pollers.test.mjs"]) await reader.save(file);
+test("the jobs of examples/job-per-tenant spread out, and survive a kill", async () => {
+  await using reader = await DocReader.open(archive, "examples/job-per-tenant/README.md");
+  await cp("examples/job-per-tenant", reader.folder, { recursive: true });
   expect(await reader.run("node --test")).toMatch(/\bpass 1\b/);
   await reader.run("echo");
   const tenants = ["ant", "bee", "cat", "dog", "elk", "fox"];
@@ -327,45 +328,49 @@ follow("docs/guides/job-per-tenant.md", "the jobs spread out, and survive a kill
   expect(third.stdout).toMatch(new RegExp(`start ${moved} after [1-9]`));
 });
 
-follow(
-  "docs/guides/run-a-job-once.md",
-  "the scheduled job loses no tick when servers are killed",
-  async (reader) => {
-    await reader.save("job.mjs");
-    const all: OsProcess[] = [];
-    const ticksOf = ({ stdout }: OsProcess) =>
-      [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
-    const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
-    /** Waits for a tick that is still to come, and returns the process that ran it. */
-    const nextRunner = async (): Promise<OsProcess | undefined> => {
-      const nowMs = Date.now();
-      const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
-      await eventually(() => find() !== undefined, {
-        what: () => all.map(({ output }) => output).join("\n"),
-      });
-      return find();
-    };
-
-    for (let count = 0; count < 3; count += 1) await start();
-    for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
-    // Two ticks fall due while no server runs.
-    const downUntilMs = Date.now() + 2_000;
-    await eventually(() => Date.now() > downUntilMs);
-    await start();
-    await nextRunner();
-
-    const ticks = all.flatMap(ticksOf);
-    const distinct = [...new Set(ticks)].sort((left, right) => left - right);
-    expect(distinct.length).toBeGreaterThan(5);
-    expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
-    expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
-  },
-);
-
-test("a server of run-a-job-once.md starts and stays while the job runs", async () => {
-  await using reader = await DocReader.open(archive, "docs/guides/run-a-job-once.md");
+/** Saves the nightly job with the pattern that its page gives for trying it, and returns its path. */
+async function saveJob(reader: DocReader): Promise<string> {
   await reader.save("job.mjs");
   const file = join(reader.folder, "job.mjs");
+  await writeFile(file, (await readFile(file, "utf8")).replace('"0 2 * * *"', reader.command('"* ')));
+  return file;
+}
+
+test("the nightly job of jobs.md loses no tick when servers are killed", async () => {
+  await using reader = await DocReader.open(archive, "docs/jobs.md");
+  await saveJob(reader);
+  const all: OsProcess[] = [];
+  const ticksOf = ({ stdout }: OsProcess) =>
+    [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
+  const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
+  /** Waits for a tick that is still to come, and returns the process that ran it. */
+  const nextRunner = async (): Promise<OsProcess | undefined> => {
+    const nowMs = Date.now();
+    const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
+    await eventually(() => find() !== undefined, {
+      what: () => all.map(({ output }) => output).join("\n"),
+    });
+    return find();
+  };
+
+  for (let count = 0; count < 3; count += 1) await start();
+  for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
+  // Two ticks fall due while no server runs.
+  const downUntilMs = Date.now() + 2_000;
+  await eventually(() => Date.now() > downUntilMs);
+  await start();
+  await nextRunner();
+
+  const ticks = all.flatMap(ticksOf);
+  const distinct = [...new Set(ticks)].sort((left, right) => left - right);
+  expect(distinct.length).toBeGreaterThan(5);
+  expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
+  expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
+});
+
+test("a server of jobs.md starts and stays while the nightly job runs", async () => {
+  await using reader = await DocReader.open(archive, "docs/jobs.md");
+  const file = await saveJob(reader);
   // The report lasts until its server stops.
   const endless = '$&\n  console.log("sending");\n  await new Promise(() => {});';
   await writeFile(file, (await readFile(file, "utf8")).replace(/function sendReport\(.*\{/, endless));
@@ -501,7 +506,8 @@ process.stdin.on("data", async (line) =>
   console.log(String(line).trim() + ":", JSON.stringify(await node.object(List, "home").todos())));
 console.log("ready");`;
 
-follow("docs/guides/back-up-objects.md", "a backup restores an edited object state", async (reader) => {
+test("the backup of object-stores.md restores an edited object state", async () => {
+  await using reader = await DocReader.open(archive, "docs/object-stores.md");
   await writeFile(join(reader.folder, "lists.mjs"), LISTS);
   const host = await ready(reader.shell("node lists.mjs"), "ready");
   await reader.run("npx rollcall states export");

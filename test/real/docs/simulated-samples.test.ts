@@ -49,7 +49,7 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["services", "OUT_OF_STOCK"]], prints: "3" },
   { samples: [["objects", "startNode("]], prints: "1; [ 'milk' ]" },
   {
-    samples: [["singletons", "node.singleton"]],
+    samples: [["jobs", "node.singleton<"]],
     use: 'sim.sleep(9_000).then(() => node.call({ name: "crawler" }, 0)).then((done) => done > 3)',
     prints: "true",
   },
@@ -66,7 +66,16 @@ const SCENARIOS: readonly Scenario[] = [
     ],
     prints: "small-9.png",
   },
-  { samples: [["guides/run-a-job-once", "// job.mjs"]], prints: "report for 2023-" },
+  {
+    samples: [["jobs", "// job.mjs"]],
+    use: "sim.sleep(24 * 3_600_000)",
+    prints: "T02:00:00.000Z",
+  },
+  {
+    samples: [["jobs", "node.singletons("]],
+    use: 'node.call({ name: "feed:initech" }, 0)',
+    prints: "the feed of initech",
+  },
   {
     samples: [
       ["limits", "startNode("],

@@ -80,7 +80,7 @@ export interface States {
   export(options?: StateExportOptions): AsyncGenerator<string, void, undefined>;
   /**
    * Checks all lines, then saves their states. Large input is kept in a temporary file meanwhile; if that fails, 128 MiB fit in
-   * memory. Bytes may be UTF-8 or UTF-16.
+   * memory. Bytes may be UTF-8 or UTF-16. A huge bigint or regular expression blocks the event loop, as it does in an export.
    *
    * @throws InvalidArgumentError naming the first bad line; nothing has changed then
    * @throws LimitExceededError if there is no room for the input; nothing has changed then

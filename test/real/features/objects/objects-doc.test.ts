@@ -29,7 +29,8 @@ test("the TypeScript samples in the objects guide compile with the documented se
   expect(samples.length).toBeGreaterThan(1);
   const head = `import { CallFailedError, type ClusterNode, defineObject } from "rollcall";
 declare const node: ClusterNode;`;
-  programs.write("samples.ts", [head, ...samples].join("\n"));
+  // The last sample defines the type that the earlier one calls.
+  programs.write("samples.ts", [head, ...samples.reverse()].join("\n"));
   const [, settings = ""] = /```json\n(.*?)```/s.exec(readFileSync("docs/api.md", "utf8")) ?? [];
   programs.write("tsconfig.json", settings);
   const compiler = ["node_modules/typescript/bin/tsc", "--noEmit", "-p", programs.folder];

@@ -5,7 +5,7 @@ import type { Hello } from "./protocol.ts";
 
 export function otherSecretError(): UnauthorizedError {
   return new UnauthorizedError(
-    'The other nodes of this cluster have another secret, or only one side has a secret. Give this node the same ROLLCALL_SECRET, or option secret. To change it, see "Changing the secret" in docs/api.md.',
+    'The other nodes of this cluster have another secret, or only one side has a secret. Give this node the same ROLLCALL_SECRET, or option secret. To change it, see "Changing the secret" in docs/options.md.',
   );
 }
 

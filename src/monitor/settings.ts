@@ -16,7 +16,10 @@ export interface DetectionTimes {
   readonly deadAfterMs: number;
   /** Interval between probes of a peer's bus connection. Default: 100. */
   readonly probeEveryMs: number;
-  /** How long a disconnected peer has to reconnect before it is declared down. Default: 750. */
+  /**
+   * How long a disconnected peer has to reconnect before it is declared down. Default: 750. While another NATS client subscribes
+   * to `rc.>`, a killed node is noticed only after `deadAfterMs`, and its name stays taken until then.
+   */
   readonly disconnectGraceMs: number;
   /** Replaces `disconnectGraceMs` when the bus itself seems to have failed. Default: 10,000. */
   readonly busGraceMs: number;

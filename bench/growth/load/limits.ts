@@ -1,4 +1,4 @@
-// One scenario for each count in docs/limits.md. The node `here` reaches the limit.
+// One scenario for each count in docs/options.md. The node `here` reaches the limit.
 import { equal, ok } from "node:assert/strict";
 import {
   type ClusterNode,

@@ -26,8 +26,7 @@ const page = (name: string): string => readFileSync(`docs/${name}`, "utf8");
 
 /** The pages whose code is compiled and run here. */
 const REFERENCE_PAGES = [
-  "api.md",
-  "limits.md",
+  "options.md",
   "nats.md",
   "services.md",
   "processes.md",
@@ -115,13 +114,13 @@ describe("the API reference", () => {
 
   test("every complete program in the API reference is run by a test", () => {
     // `core-samples.test.ts` runs those of the core pages.
-    const run = [...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code), programUnder("Stopping")];
+    const run = [...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code), ...["Stopping", "The order of shutdown"].map(programUnder)];
     expect(blocks("js")).toEqual(run);
   });
 
   test("the API reference lists the default of every setting", () => {
     const { failureDetection, limits } = parseOptions({ cluster: "any" });
-    expect(defaultsIn(page("limits.md"))).toEqual({ ...failureDetection, ...limits });
+    expect(defaultsIn(page("options.md"))).toEqual({ ...failureDetection, ...limits });
   });
 
   test("the long-running program in the API reference shuts down cleanly when interrupted", async () => {

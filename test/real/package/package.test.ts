@@ -75,7 +75,7 @@ const rollcall = (folder: string, ...words: readonly string[]) =>
 
 test("the npm archive contains only runtime files and documentation", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
-  for (const page of ["api.md", "live-page.png", join("guides", "deploy.md")])
+  for (const page of ["options.md", "live-page.png", join("guides", "frameworks.md")])
     expect(files).toContain(join("docs", page));
   expect(
     files.filter((name) => /\.ts\.map$|(?<!\.d)\.ts$|^src|^docs.internals|\.built-of$/.test(name)),

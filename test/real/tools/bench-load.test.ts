@@ -5,7 +5,7 @@ import { selectScenarios } from "../../../bench/growth/load/table.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 
 test("the load benchmark has a scenario for each documented count, at its default", () => {
-  const [, section = ""] = readFileSync("docs/limits.md", "utf8").split(/^## (?:Counts|Sizes)$/m);
+  const [, section = ""] = readFileSync("docs/options.md", "utf8").split(/^## (?:Counts|Sizes)$/m);
   const counts = [...section.matchAll(/^\| `(\w+)` \| ([\d,]+) /gm)];
   expect(counts).not.toHaveLength(0);
   for (const [, name = "", size = ""] of counts)

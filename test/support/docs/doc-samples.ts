@@ -19,7 +19,7 @@ declare global {
 
 /** The `tsconfig.json` that the docs recommend. */
 export function documentedSettings(): { compilerOptions: object } {
-  return JSON.parse(/\{ "compilerOptions".*/.exec(readFileSync("docs/api.md", "utf8"))?.[0] ?? "");
+  return JSON.parse(/\{ "compilerOptions".*/.exec(readFileSync("docs/options.md", "utf8"))?.[0] ?? "");
 }
 
 /** Returns the Markdown of a page, or that of a source file's doc comments. */

@@ -31,7 +31,7 @@ test("the TypeScript samples in the objects guide compile with the documented se
 declare const node: ClusterNode;`;
   // The last sample defines the type that the earlier one calls.
   programs.write("samples.ts", [head, ...samples.reverse()].join("\n"));
-  const [, settings = ""] = /```json\n(.*?)```/s.exec(readFileSync("docs/api.md", "utf8")) ?? [];
+  const [, settings = ""] = /```json\n(.*?)```/s.exec(readFileSync("docs/options.md", "utf8")) ?? [];
   programs.write("tsconfig.json", settings);
   const compiler = ["node_modules/typescript/bin/tsc", "--noEmit", "-p", programs.folder];
   const compiled = await promisify(execFile)(process.execPath, compiler).catch((error: unknown) => error);

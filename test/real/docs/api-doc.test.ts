@@ -114,7 +114,10 @@ describe("the API reference", () => {
 
   test("every complete program in the API reference is run by a test", () => {
     // `core-samples.test.ts` runs those of the core pages.
-    const run = [...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code), ...["Stopping", "The order of shutdown"].map(programUnder)];
+    const run = [
+      ...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code),
+      ...["Stopping", "The order of shutdown"].map(programUnder),
+    ];
     expect(blocks("js")).toEqual(run);
   });
 

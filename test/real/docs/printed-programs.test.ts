@@ -54,7 +54,7 @@ async function interrupt(program: OsProcess): Promise<void> {
 
 test("every introductory page with code has a test that runs it", () => {
   const guides = readdirSync("docs/guides").map((name) => `docs/guides/${name}`);
-  const withCode = ["README.md", "docs/tutorial.md", ...guides].filter((page) =>
+  const withCode = ["README.md", "docs/tutorial.md", "docs/deploy.md", ...guides].filter((page) =>
     Object.values(codeOf(readFileSync(page, "utf8"))).some((code) => code.length > 0),
   );
   expect([...followed].sort()).toEqual(withCode.sort());
@@ -450,16 +450,11 @@ test("the plain test in the testing guide passes and exits", async () => {
 });
 
 follow(
-  "docs/guides/deploy.md",
-  "the example serves the shop and health probes, and drains on SIGINT or SIGTERM",
+  "docs/deploy.md",
+  "the example serves requests and health probes, and drains on SIGINT or SIGTERM",
   async (reader) => {
-    await reader.save("app.mjs");
-    for (const file of ["shop.mjs", "buy.mjs"]) await saveFrom(FIRST_APP, file, reader);
+    await saveFrom("docs/stopping.md", "app.mjs", reader);
     await reader.run("npx esbuild");
-    const withoutStore = reader.shell("node app.mjs");
-    expect(await withoutStore.ended()).toBe(1);
-    expect(withoutStore.output).toContain("Error: Set DATABASE_URL");
-    reader.env["STATES_DIR"] = "./states";
     reader.env["PROBE_PORT"] = "0";
     const deploy = async (file: string, signal: NodeJS.Signals): Promise<void> => {
       const port = await freePort();
@@ -467,7 +462,7 @@ follow(
       const url = `${/^ready (\S+)/m.exec(app.stdout)?.[1]}`;
       const readiness = async () => (await fetch(new URL("/readyz", url))).status;
       await eventually(async () => (await readiness()) === 200);
-      await reader.shell(`node buy.mjs ${port}`).says("total");
+      expect(await (await fetch(`http://127.0.0.1:${port}`)).text()).toBe("hello");
       app.signal(signal);
       await eventually(async () => (await readiness()) === 503);
       await app.says("drained");
@@ -478,7 +473,7 @@ follow(
 );
 
 test("a bundle runs the deploy guide's strict singleton on JetStream", async () => {
-  const page = "docs/guides/deploy.md";
+  const page = "docs/deploy.md";
   await using nats = await NatsServer.start({ jetstream: true });
   await using reader = await DocReader.open(archive, page);
   const [job] = /node\.singleton\([^`]+/.exec(await readFile(page, "utf8")) ?? [];

@@ -78,7 +78,7 @@ const SCENARIOS: readonly Scenario[] = [
   },
   {
     samples: [
-      ["limits", "startNode("],
+      ["options", "startNode("],
       ["processes", "doubler"],
     ],
     prints: "42",
@@ -92,7 +92,7 @@ const SCENARIOS: readonly Scenario[] = [
     samples: [["stopping", "probes.leave()"]],
     given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
     use: 'sim.settle().then(() => node.nodes().length + " node left")',
-    prints: "1 node left",
+    prints: "drained; 1 node left",
   },
   {
     samples: [["callbacks", "tenants.run"]],
@@ -100,7 +100,7 @@ const SCENARIOS: readonly Scenario[] = [
     prints: "task",
   },
   {
-    samples: [["scaling", '"europe"']],
+    samples: [["options", '"europe"']],
     use: 'node.call({ name: "checkout", scope: "europe" }, 0)',
     prints: "worker",
   },
@@ -129,16 +129,11 @@ const SCENARIOS: readonly Scenario[] = [
   {
     samples: [
       ["socket-io", "httpServer.listen"],
-      ["scaling", '"europe"'], // Takes a round trip, in which the node learns of the server.
+      ["options", '"europe"'], // Takes a round trip, in which the node learns of the server.
       ["socket-io", "createEmitter(node)"],
     ],
     use: "node.closed",
     prints: "stopped",
-  },
-  {
-    samples: [["guides/deploy", "// app.mjs"]],
-    given: 'void (process.env.STATES_DIR = "./states", setTimeout(() => process.emit("SIGTERM"), 2_000))',
-    prints: "drained",
   },
 ];
 

@@ -83,6 +83,23 @@ export const HELPER = Symbol.for("rollcall.helper");
 /** An option of `strictNames.register` with `wait`: the waiter's place in the queue, lowest first, in place of the last one. */
 export const TICKET = Symbol.for("rollcall.ticket");
 
+const IMMUTABLE = Symbol.for("rollcall.immutable");
+
+/**
+ * Spread into the definition of an object whose calls never modify `self.state`, but assign a new one. The state is then not copied
+ * for each call, and without a store it is encoded only when it leaves the object. The definition must have no schema.
+ *
+ * @param sizeOf estimates the encoded size of a state, and must not fall short of it
+ */
+export function immutableState<S extends object>(sizeOf: (state: S) => number): object {
+  return { [IMMUTABLE]: sizeOf };
+}
+
+/** Returns the function that was given to `immutableState`, if any. */
+export function stateSizerOf(definition: object): ((state: unknown) => number) | undefined {
+  return (definition as { [IMMUTABLE]?: (state: unknown) => number })[IMMUTABLE];
+}
+
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
 }

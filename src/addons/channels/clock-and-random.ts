@@ -2,6 +2,8 @@ import { randomBytes } from "node:crypto";
 import { monotonicNow } from "../../kernel/time/clock.ts";
 import { systemClock } from "../web/system-clock.ts";
 
+const TEXTS_PER_DRAW = 128;
+
 export { systemClock };
 export const monotonicMs = (): number => monotonicNow(systemClock());
 export const wallMs = (): number => systemClock().now().wallMs;
@@ -9,6 +11,17 @@ export const wallMs = (): number => systemClock().now().wallMs;
 /** Returns so many cryptographically random bytes, as base64url. */
 export function randomText(bytes: number): string {
   return randomBytes(bytes).toString("base64url");
+}
+
+/** Returns a function like `randomText` that draws many texts at once, which is cheaper. */
+export function randomTexts(bytes: number): () => string {
+  let pool = Buffer.alloc(0);
+  let used = 0;
+  return () => {
+    if (used === pool.length) [pool, used] = [randomBytes(bytes * TEXTS_PER_DRAW), 0];
+    used += bytes;
+    return pool.toString("base64url", used - bytes, used);
+  };
 }
 
 /** Rejects if a callback of the application has not settled after `limits.connectMs`. */

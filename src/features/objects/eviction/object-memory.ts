@@ -21,6 +21,8 @@ const SHARE = {
   storelessCrowded: 21 / 32,
   storelessStartReserve: 15 / 16,
   storelessGrowthReserve: 31 / 32,
+  /** Above this, immutable states are encoded like all others. Text on the heap can take twice its encoded size. */
+  unencoded: 1 / 4,
   /** A handed-over state is lost if it is refused, so this limit fits the states of two full nodes. */
   handover: 3 / 2,
 } as const;

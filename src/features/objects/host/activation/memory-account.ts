@@ -110,6 +110,11 @@ export class MemoryAccount implements Evictable {
     if (bytes > 0 && !this.#isStored) this.#memory.checkGrowth(bytes);
   }
 
+  /** True if there is room for a state to stay unencoded after it has grown by these bytes. A store needs it encoded. */
+  admitsUnencoded(bytes: number): boolean {
+    return !this.#isStored && this.#memory.fitsStoreless("unencoded", bytes);
+  }
+
   /**
    * Checks memory for the first call to an object without a state. In a burst, all starts find room before their first calls fill
    * it.

@@ -1,4 +1,5 @@
 import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
+import { stateSizerOf } from "../../../../kernel/internal-symbols.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
 import type { Value } from "../../../../kernel/values/value.ts";
 import type { NodeCore } from "../../../../node/core.ts";
@@ -15,9 +16,9 @@ import {
 } from "./answers.ts";
 import { applySchema, type LoadedState } from "./load-state.ts";
 import type { MemoryAccount } from "./memory-account.ts";
-import { encodeState, isSameState, isViewed, packState, unpackState } from "./record.ts";
+import { encodeState, isSameState, isViewed, packState, STATE_LIMIT, unpackState } from "./record.ts";
 import type { Saver } from "./saver.ts";
-import { Snapshot } from "./snapshot.ts";
+import { Immutable, lazyRecord, Snapshot } from "./snapshot.ts";
 
 const NOT_DECODED: unique symbol = Symbol("not decoded");
 /** Calls without an `id` remove expired ids at most this often, because that decodes all of them. */
@@ -41,7 +42,7 @@ interface ReadView {
 /**
  * The state of one activation. Between calls it exists only in encoded form, and each call that uses it decodes its own copy. So a
  * call sees exactly what it would see after a reload: nothing frozen, no reference to anything outside. The encoded
- * state and the remembered answers are views of the latest record.
+ * state and the remembered answers are views of the latest record. The exception is an `immutableState`, which calls and reads share.
  */
 export class ObjectState {
   /** The activation runs this code until it stops, even if its host gets another definition. */
@@ -66,6 +67,8 @@ export class ObjectState {
   #committed: Snapshot;
   /** Size of the committed state if it has its own buffer. Zero if it is a view of the latest record. */
   #extraBytes: number;
+  /** Estimated size of the committed state, if the latest record encodes it only on demand. */
+  #unencodedBytes: number | undefined;
   #answers: Answers;
   #trimAtMs = 0;
   #isUnsaved: boolean;
@@ -98,7 +101,10 @@ export class ObjectState {
   }
 
   get value(): unknown {
-    if (this.#value === NOT_DECODED) this.#value = this.#committed.mutableCopy();
+    if (this.#value !== NOT_DECODED) return this.#value;
+    // Such a state counts as in use only once the call assigns it.
+    if (stateSizerOf(this.definition) !== undefined) return this.#committed.readOnly();
+    this.#value = this.#committed.mutableCopy();
     return this.#value;
   }
 
@@ -166,6 +172,7 @@ export class ObjectState {
    */
   commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
     if (this.isForgotten) return false;
+    if (answer === undefined && this.#commitUnencoded(alarmMs)) return true;
     const encoded = this.#encode();
     const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
     const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
@@ -206,6 +213,7 @@ export class ObjectState {
     if (this.isForgotten) return;
     this.isForgotten = true;
     this.#answers = this.#answersWith(answer);
+    this.#unencodedBytes = undefined;
     this.#saver.remnant = remnantOf?.(this.#answers);
     this.#saver.change(undefined);
   }
@@ -259,6 +267,20 @@ export class ObjectState {
     return isOnlyRead() ? compare().catch(() => undefined) : undefined;
   }
 
+  /** Commits an immutable state with a record that encodes it when it is first read. @returns false if it must be encoded now */
+  #commitUnencoded(alarmMs: number | undefined): boolean {
+    const size = this.isInUse ? stateSizerOf(this.definition)?.(this.#value) : undefined;
+    if (size === undefined || size > STATE_LIMIT.bytes || this.#answers !== undefined) return false;
+    if (!this.#account.admitsUnencoded(size - this.#bytes())) return false;
+    this.#committed = new Snapshot(new Immutable(this.#value));
+    this.#unencodedBytes = size;
+    this.#extraBytes = 0;
+    this.#isUnsaved = false;
+    this.isChanged = true;
+    this.#saver.change(lazyRecord(this.definition.version ?? 1, alarmMs, this.#committed));
+    return true;
+  }
+
   /** Encodes the running call's state and applies the schema. Returns undefined if it is unchanged since the last commit. */
   #encode(): Value | undefined {
     if (!this.isInUse) return undefined;
@@ -287,6 +309,7 @@ export class ObjectState {
     const state =
       (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers, answer !== undefined);
     this.#isUnsaved = false;
+    this.#unencodedBytes = undefined;
     this.#saver.change({ version: this.definition.version ?? 1, alarmMs, state });
     this.#updateMemory();
   }
@@ -296,15 +319,18 @@ export class ObjectState {
     const packed = packState((changed ?? this.#committed).bytes, answers);
     // Saving an unchanged state must not fail.
     if (changed !== undefined || hasAnswer) this.#account.checkGrowth(packed.bytes.length - this.#bytes());
-    if (changed === undefined) this.#committed.bytes = packed.state;
-    else this.#committed = new Snapshot(packed.state);
+    if (changed !== undefined)
+      this.#committed = new Snapshot(
+        stateSizerOf(this.definition) ? new Immutable(this.#value) : packed.state,
+      );
+    this.#committed.bytes = packed.state;
     this.#answers = packed.answers;
     this.#extraBytes = 0;
     return packed.bytes;
   }
 
   #bytes(): number {
-    return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
+    return (this.#unencodedBytes ?? this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
   }
 
   #updateMemory(): void {

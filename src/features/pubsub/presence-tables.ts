@@ -101,8 +101,8 @@ export class PresenceTables {
       return;
     }
     this.#unwatched.add(group);
-    const [oldest] = this.#unwatched;
-    if (this.#unwatched.size <= MAX_CACHED_TABLES || oldest === undefined) return;
+    if (this.#unwatched.size <= MAX_CACHED_TABLES) return;
+    const [oldest = group] = this.#unwatched;
     this.#unwatched.delete(oldest);
     const dropped = this.#byGroup.get(oldest);
     if (dropped !== undefined) this.#drop(oldest, dropped);

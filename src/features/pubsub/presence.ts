@@ -1,7 +1,6 @@
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { compareText, type Pid } from "../../kernel/ids.ts";
 import { isPlainObject } from "../../kernel/validation/unknown-fields.ts";
-import { byName } from "./by-name.ts";
 
 /** The metadata of one presence, with a reference that identifies this version of it. Phoenix clients read the same fields. */
 export interface PresenceMeta {
@@ -144,10 +143,10 @@ export class PresenceTable {
   metasOf(key: string): readonly PresenceMeta[] {
     const pids = this.#byKey.get(key) ?? [];
     const inOrder = typeof pids === "string" ? [pids] : [...pids].sort(compareText);
-    return inOrder.flatMap((pid) => {
-      const entries = this.of(pid)?.read() ?? NONE;
-      return entries.filter((entry) => entry.key === key).map(({ meta }) => meta);
-    });
+    const metas: PresenceMeta[] = [];
+    for (const pid of inOrder)
+      for (const entry of this.of(pid)?.read() ?? NONE) if (entry.key === key) metas.push(entry.meta);
+    return metas;
   }
 
   /**
@@ -217,16 +216,16 @@ export class PresenceChanges {
 }
 
 /** @param inOrder each process's entries, in the order in which their metas should appear under a key */
-function byKey(inOrder: readonly Entries[]): Presences {
-  const found = new Map<string, { readonly metas: PresenceMeta[] }>();
+export function byKey(inOrder: readonly Entries[]): Presences {
+  const found: Record<string, { readonly metas: PresenceMeta[] }> = Object.create(null);
   for (const entries of inOrder) {
     for (const { key, meta } of entries) {
-      const known = found.get(key);
-      if (known === undefined) found.set(key, { metas: [meta] });
+      const known = found[key];
+      if (known === undefined) found[key] = { metas: [meta] };
       else known.metas.push(meta);
     }
   }
-  return byName(found);
+  return found;
 }
 
 function without(present: ProcessPresences | undefined, others: ProcessPresences | undefined): Entries {

@@ -16,23 +16,15 @@ export interface BallotWin {
   readonly pendingMask: number;
 }
 
-interface BallotOptions {
-  readonly core: QuorumCore;
-  readonly item: AcquireItem;
-  /** The servers to ask: at least a majority. */
-  readonly links: readonly ServerLink[];
-  /**
-   * If true, asks only the first server, and the others after it has granted its vote. Only the contender that gets this vote
-   * asks for more, so contenders do not split the votes. A full server grants to no contender, so the next one takes its place.
-   */
-  readonly askOneFirst: boolean;
+/** The command that runs a ballot. */
+export interface BallotListener {
   /** Called before each round of requests. The rounds are: one server at a time, the others, and the confirmation. */
-  onRound(): void;
+  onRound(ballot: Ballot): void;
   /** Called with each server's result, even after the ballot has ended. */
   onResult(link: ServerLink, result: AcquireResult): void;
-  onWon(won: BallotWin): void;
+  onWon(ballot: Ballot, won: BallotWin): void;
   /** Called when the ballot can no longer be won. Not called after `giveUp`. */
-  onLost(): void;
+  onLost(ballot: Ballot): void;
   /**
    * Called when a server replies after the ballot was won.
    * @param session the session in which the server voted for the winning token, or undefined if it did not
@@ -53,19 +45,29 @@ type Granted = VoteRequest & { readonly result: Extract<AcquireResult, { readonl
  * next holder the same token.
  */
 export class Ballot {
-  readonly #options: BallotOptions;
+  readonly #core: QuorumCore;
+  readonly #item: AcquireItem;
+  readonly #listener: BallotListener;
   readonly #requests: VoteRequest[] = [];
   #unaskedLinks: readonly ServerLink[];
   #state: "asking" | "confirming" | "won" | "over" = "asking";
   #token = 0;
 
-  constructor(options: BallotOptions) {
-    this.#options = options;
-    this.#unaskedLinks = options.links;
+  /** @param links the servers to ask: at least a majority */
+  constructor(core: QuorumCore, item: AcquireItem, links: readonly ServerLink[], listener: BallotListener) {
+    this.#core = core;
+    this.#item = item;
+    this.#listener = listener;
+    this.#unaskedLinks = links;
   }
 
-  begin(): void {
-    this.#askNext(this.#options.askOneFirst ? 1 : this.#unaskedLinks.length);
+  /**
+   * @param askOneFirst if true, asks only the first server, and the others after it has granted its vote. Only the contender that
+   * gets this vote asks for more, so contenders do not split the votes. A full server grants to no contender, so the next one takes
+   * its place.
+   */
+  begin(askOneFirst: boolean): void {
+    this.#askNext(askOneFirst ? 1 : this.#unaskedLinks.length);
   }
 
   /** The results received so far. */
@@ -81,7 +83,7 @@ export class Ballot {
    */
   giveUp(leave: boolean): void {
     this.#state = "over";
-    const { claim, name } = this.#options.item;
+    const { claim, name } = this.#item;
     for (const { link, result, session } of this.#requests) {
       const mayHaveVoted = result === undefined || result.kind === "unknown" || result.kind === "granted";
       if (session !== link.session || !(mayHaveVoted || leave)) continue;
@@ -90,7 +92,7 @@ export class Ballot {
   }
 
   #askNext(count: number): void {
-    this.#options.onRound();
+    this.#listener.onRound(this);
     const links = this.#unaskedLinks.slice(0, count);
     this.#unaskedLinks = this.#unaskedLinks.slice(count);
     const voteRequest = links.map(
@@ -99,18 +101,18 @@ export class Ballot {
     this.#requests.push(...voteRequest);
     for (const each of voteRequest) {
       if (this.#state !== "asking") return;
-      each.link.acquire(this.#options.item, (result) => {
+      each.link.acquire(this.#item, (result) => {
         each.result = result ?? { kind: "unknown" };
-        if (result !== undefined) this.#options.onResult(each.link, result);
-        if (result?.kind === "granted") this.#options.core.sawToken(result.token);
+        if (result !== undefined) this.#listener.onResult(each.link, result);
+        if (result?.kind === "granted") this.#core.sawToken(result.token);
         if (this.#state === "asking") this.#countVotes();
-        else if (this.#state === "won") this.#options.onLate(each.link, this.#sessionOf(each));
+        else if (this.#state === "won") this.#listener.onLate(each.link, this.#sessionOf(each));
       });
     }
   }
 
   #countVotes(): void {
-    const { core } = this.#options;
+    const core = this.#core;
     const granted = this.#requests.filter(isGranted);
     if (granted.length > 0 && this.#unaskedLinks.length > 0) {
       this.#askNext(this.#unaskedLinks.length);
@@ -131,8 +133,8 @@ export class Ballot {
 
   #confirm(granted: readonly VoteRequest[]): void {
     this.#state = "confirming";
-    this.#options.onRound();
-    const { claim, name, value } = this.#options.item;
+    this.#listener.onRound(this);
+    const { claim, name, value } = this.#item;
     const stored: VoteRequest[] = [];
     let open = granted.length;
     for (const each of granted) {
@@ -140,8 +142,8 @@ export class Ballot {
         open -= 1;
         if (isStored) stored.push(each);
         if (this.#state !== "confirming") return;
-        if (stored.length >= this.#options.core.majority) this.#win(stored);
-        else if (stored.length + open < this.#options.core.majority) this.#lose();
+        if (stored.length >= this.#core.majority) this.#win(stored);
+        else if (stored.length + open < this.#core.majority) this.#lose();
       };
       // The vote ended with its session. Do not recreate it in the new session, because another node may have held the name in
       // between, with a higher token.
@@ -158,12 +160,12 @@ export class Ballot {
     this.#state = "won";
     let open = 0;
     for (const { link, result } of this.#requests) if (result === undefined) open |= link.bit;
-    this.#options.onWon({ token: this.#token, votes: voted, pendingMask: open });
+    this.#listener.onWon(this, { token: this.#token, votes: voted, pendingMask: open });
   }
 
   #lose(): void {
     this.#state = "over";
-    this.#options.onLost();
+    this.#listener.onLost(this);
   }
 
   #sessionOf({ result, session }: VoteRequest): SessionId | undefined {

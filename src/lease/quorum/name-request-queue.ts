@@ -1,16 +1,24 @@
+import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { BYTES_PER_REQUEST, ITEMS_PER_REQUEST, READS_PER_REQUEST } from "../limits.ts";
 import type { AcquireItem, ConfirmItem, LeaseReply, LeaseRequest, ReleaseItem } from "../requests.ts";
 
 /** A request about names. The others concern a whole session or server. */
 export type NamesKind = Extract<LeaseRequest, { items: unknown } | { names: unknown }>["kind"];
 
-/** One name's part of a request. */
-export interface QueuedItem {
-  readonly item: AcquireItem | ConfirmItem | ReleaseItem | { readonly name: string };
-  /** If it returns true when the item's turn comes, the item is dropped, and `done` is not called. */
-  isObsolete?(): boolean;
-  /** @param reply undefined if none will come. The request may or may not have been executed. */
-  done(reply: LeaseReply | undefined, index: number): void;
+/**
+ * One name's part of a request. It is a class because, after one burst, V8 would allocate the objects of a literal in the old
+ * generation for good. There they would keep each finished command alive until a full garbage collection.
+ */
+export class QueuedItem {
+  /**
+   * @param done called with undefined if no reply will come. The request may or may not have been executed.
+   * @param isObsolete if it returns true when the item's turn comes, the item is dropped, and `done` is not called
+   */
+  constructor(
+    readonly item: AcquireItem | ConfirmItem | ReleaseItem | { readonly name: string },
+    readonly done: (reply: LeaseReply | undefined, index: number) => void,
+    readonly isObsolete?: () => boolean,
+  ) {}
 }
 
 export interface Batch {
@@ -34,9 +42,9 @@ const ITEM_BYTES = 48;
  */
 export class NameRequestQueue {
   #batches: Batch[] = [];
-  readonly #latestOfKind = new Map<NamesKind, Batch>();
-  /** The latest batch that changes each name, and each claim. */
-  readonly #latestChange = new Map<string | number, Batch>();
+  #latestOfKind: { [Kind in NamesKind]?: Batch | undefined } = {};
+  /** The latest batch that changes each name, and each claim. Complete only while there are several batches to keep in order. */
+  #latestChange = new HashTable<string | number, Batch>();
   #lastNumber = 0;
   #wasOldestTaken = false;
 
@@ -53,19 +61,19 @@ export class NameRequestQueue {
   add(kind: NamesKind, queued: QueuedItem, nowMs: number): void {
     const { item } = queued;
     const bytes = ITEM_BYTES + Buffer.byteLength(item.name) + ("value" in item ? item.value.length : 0);
+    const maxItems = kind === "read" ? READS_PER_REQUEST : ITEMS_PER_REQUEST;
+    let batch = this.#latestOfKind[kind];
+    if (batch !== undefined && (batch.items.length >= maxItems || batch.bytes + bytes > BYTES_PER_REQUEST))
+      batch = undefined;
+    const only = batch === undefined && this.#batches.length === 1 ? this.#batches[0] : undefined;
+    if (only !== undefined) for (const earlier of only.items) this.#noteChange(earlier, only, only);
     const last = this.#latestChange.get(item.name);
     const after = kind === "release" && "claim" in item ? this.#latestChange.get(item.claim) : last;
-    let batch = this.#latestOfKind.get(kind);
-    if (
-      batch === undefined ||
-      batch.number < (after?.number ?? 0) ||
-      batch.items.length >= (kind === "read" ? READS_PER_REQUEST : ITEMS_PER_REQUEST) ||
-      batch.bytes + bytes > BYTES_PER_REQUEST
-    ) {
+    if (batch === undefined || batch.number < (after?.number ?? 0)) {
       this.#lastNumber += 1;
       batch = { kind, number: this.#lastNumber, queuedMs: nowMs, items: [], bytes: 0, isDependent: false };
       this.#batches.push(batch);
-      this.#latestOfKind.set(kind, batch);
+      this.#latestOfKind[kind] = batch;
     }
     batch.items.push(queued);
     batch.bytes += bytes;
@@ -73,7 +81,7 @@ export class NameRequestQueue {
     // What follows the name's latest batch must also follow this release.
     const later = last !== undefined && last.number > batch.number ? last : batch;
     later.isDependent ||= last !== undefined && last !== batch;
-    if ("claim" in item) this.#latestChange.set(item.name, later).set(item.claim, batch);
+    if (this.#batches.length > 1) this.#noteChange(queued, later, batch);
   }
 
   /** Removes the oldest batch. Every other turn goes to one of another kind, so that a lock need not wait for all lookups. */
@@ -86,7 +94,8 @@ export class NameRequestQueue {
     const [batch] = this.#batches.splice(index, 1);
     if (batch === undefined) return undefined;
     this.#wasOldestTaken = index === 0 && this.#batches.length > 0;
-    if (this.#latestOfKind.get(batch.kind) === batch) this.#latestOfKind.delete(batch.kind);
+    if (this.#latestOfKind[batch.kind] === batch) this.#latestOfKind[batch.kind] = undefined;
+    if (this.#latestChange.size === 0) return batch;
     for (const { item } of batch.items)
       for (const key of "claim" in item ? [item.name, item.claim] : [])
         if (this.#latestChange.get(key) === batch) this.#latestChange.delete(key);
@@ -96,8 +105,14 @@ export class NameRequestQueue {
   takeAll(): readonly QueuedItem[] {
     const items = this.#batches.flatMap((batch) => batch.items);
     this.#batches = [];
-    this.#latestOfKind.clear();
-    this.#latestChange.clear();
+    this.#latestOfKind = {};
+    this.#latestChange = new HashTable();
     return items;
+  }
+
+  #noteChange({ item }: QueuedItem, ofName: Batch, ofClaim: Batch): void {
+    if (!("claim" in item)) return;
+    this.#latestChange.set(item.name, ofName);
+    this.#latestChange.set(item.claim, ofClaim);
   }
 }

@@ -1,3 +1,4 @@
+import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { MAX_CONCURRENT_BALLOTS } from "../limits.ts";
 
 /** A command's slot in the `BallotWindow`, either running or queued. */
@@ -8,36 +9,33 @@ export interface BallotSlot {
   end(): void;
 }
 
-interface QueuedBallot {
-  /** Undefined once running. Cleared so that a set's discarded storage does not keep the whole command alive through it. */
-  run: (() => void) | undefined;
-}
-
 /**
  * Limits how many ballots one node runs at once. When a node with thousands of names dies, all their waiters start at the same
  * moment, and without a limit all those ballots would time out. So ballots are queued, and those that start together share
  * requests.
  */
 export class BallotWindow {
-  readonly #urgent = new Set<QueuedBallot>();
-  readonly #normal = new Set<QueuedBallot>();
+  /** The queued ballots, by number. */
+  readonly #urgent = new HashTable<number, () => void>();
+  readonly #normal = new HashTable<number, () => void>();
+  #lastNumber = 0;
   #running = 0;
 
   /** @param run called later by `admit`, never synchronously */
   enter(run: () => void, isUrgent: boolean): BallotSlot {
-    const waiting: QueuedBallot = { run };
-    (isUrgent ? this.#urgent : this.#normal).add(waiting);
+    this.#lastNumber += 1;
+    const number = this.#lastNumber;
+    (isUrgent ? this.#urgent : this.#normal).set(number, run);
     let hasEnded = false;
     return {
       prioritize: () => {
-        if (this.#normal.delete(waiting)) this.#urgent.add(waiting);
+        const queued = this.#normal.get(number);
+        this.#normal.delete(number);
+        if (queued !== undefined) this.#urgent.set(number, queued);
       },
       end: () => {
-        if (hasEnded) return;
+        if (!hasEnded && !this.#urgent.delete(number) && !this.#normal.delete(number)) this.#running -= 1;
         hasEnded = true;
-        this.#urgent.delete(waiting);
-        this.#normal.delete(waiting);
-        if (waiting.run === undefined) this.#running -= 1;
       },
     };
   }
@@ -45,11 +43,10 @@ export class BallotWindow {
   /** Starts as many queued ballots as the limit allows. */
   admit(): void {
     for (const queue of [this.#urgent, this.#normal]) {
-      for (const waiting of queue) {
+      for (let number = queue.firstKey(); number !== undefined; number = queue.firstKey()) {
         if (this.#running >= MAX_CONCURRENT_BALLOTS) return;
-        queue.delete(waiting);
-        const { run } = waiting;
-        waiting.run = undefined;
+        const run = queue.get(number);
+        queue.delete(number);
         this.#running += 1;
         run?.();
       }

@@ -49,7 +49,7 @@ export const VOTES = `
 local format, replyKind, usual = '<I4c0Bc0dI4c0', 'confirmed', 1
 if kind == 'acquire' then format, replyKind = '<I4c0Bc0dI4c0d', 'acquired' end
 if kind == 'release' then format, replyKind, usual = '<I4c0Bc0B', 'released', 0 end
-local items, at, results, isUsual, changed = ARGV[2], 1, {}, true, {}
+local items, at, results, isUsual, changed, lastToken, tokenText = ARGV[2], 1, {}, true, {}
 while at <= #items do
   -- The last value is where the next item begins.
   local name, claim, number, value, ticket, last = struct.unpack(format, items, at)
@@ -78,8 +78,9 @@ while at <= #items do
   if token then
     -- The bound of a name never goes down.
     if heldToken > token then floor = raise('floor', floor, heldToken) end
-    max = raise('max', max, token)
-    call('HSET', key, 'session', session, 'claim', claim, 'token', whole(token), 'value', value)
+    -- The names of one request mostly get the same token.
+    if token ~= lastToken then max, lastToken, tokenText = raise('max', max, token), token, whole(token) end
+    call('HSET', key, 'session', session, 'claim', claim, 'token', tokenText, 'value', value)
     changed[#changed + 1] = 'v' .. name
   end
   results[#results + 1] = result

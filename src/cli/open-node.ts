@@ -3,7 +3,7 @@ import { type DestinationStream, destination, pino } from "pino";
 import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
 import { makeName } from "../kernel/ids.ts";
-import { ANY_PACKAGE } from "../kernel/internal-symbols.ts";
+import { ANY_PACKAGE, TARGET } from "../kernel/internal-symbols.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment } from "./environment.ts";
 import { openLeases } from "./leases.ts";
@@ -11,6 +11,8 @@ import { openLeases } from "./leases.ts";
 interface OpenNodeOptions {
   /** Whether the command uses strict names. If omitted, lease servers are used if they are configured. */
   readonly needsLeases?: boolean | "listing" | undefined;
+  /** See `TARGET`. */
+  readonly target?: string | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -28,6 +30,7 @@ export async function openNode(
   const { secrets } = environment;
   return startNode({
     ...ANY_PACKAGE,
+    ...{ [TARGET]: options.target },
     cluster: environment.cluster,
     name: environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),

@@ -196,8 +196,10 @@ export class NameMachine {
   }
 
   /** Returns this node's entries for a snapshot, with the verdicts of clashes they won, for nodes that were unreachable then. */
-  ownEntries(): readonly SequencedOp<NamePut>[] {
-    const entries = this.#table.entriesOf(this.#context.node.self);
+  ownEntries(only?: readonly string[]): readonly SequencedOp<NamePut>[] {
+    const { self } = this.#context.node;
+    const entries =
+      only?.flatMap((name) => this.#table.entryOf(self, name) ?? []) ?? this.#table.entriesOf(self);
     if (this.#verdicts.isEmpty) return entries;
     return entries.map((entry) => {
       const settled = this.#verdicts.of(entry);

@@ -74,6 +74,12 @@ export function packagesOf(options: object): "own" | "any" | undefined {
   return (options as { [PACKAGES]?: "own" | "any" })[PACKAGES];
 }
 
+/**
+ * An option of `startNode`: the one name, service or object type that the node will address. It fetches only the entries that
+ * this needs, so other lookups give wrong results.
+ */
+export const TARGET = Symbol.for("rollcall.target");
+
 /** An option of `createPubSub`: this node only follows the routing of the others, and has no say in it. */
 export const FOLLOWS_ROUTING = Symbol.for("rollcall.followsRouting");
 

@@ -17,6 +17,8 @@ export interface ResolverKeys {
 /** Node-level queries for the state machines inside a node. Created once by `NodeMachine` and shared. */
 export interface NodeContext {
   readonly self: NodeId;
+  /** True if this node fetches only some names and groups. */
+  readonly isPartial?: boolean;
   /** True if the pid is a live process of this node. */
   isAlive(pid: Pid): boolean;
   isSuspect(node: NodeId): boolean;

@@ -1,12 +1,20 @@
 import { MalformedError } from "../kernel/errors/malformed.ts";
-import { type Field, flag, list, nat, text, type Variants } from "../wire/schema.ts";
-import { OPERATIONS_PER_MESSAGE } from "./limits.ts";
+import { type Field, flag, list, nat, text, trailing, tuple, type Variants } from "../wire/schema.ts";
+import { MAX_TABLE_KEYS, OPERATIONS_PER_MESSAGE } from "./limits.ts";
 
 /** An operation and its sequence number in its owner's log. */
 export interface SequencedOp<Op> {
   readonly sequence: number;
   readonly operation: Op;
 }
+
+/** The names and groups to which a node limits the snapshots that it fetches. */
+export interface TableKeys {
+  readonly names: readonly string[];
+  readonly groups: readonly string[];
+}
+
+const keys = list(text, MAX_TABLE_KEYS);
 
 /** Part of a snapshot. */
 export interface SnapshotChunk<Op> {
@@ -29,7 +37,14 @@ export type ReplicationMessage<Op> =
       readonly answer: boolean;
       readonly operations: readonly Op[];
     }
-  | { readonly kind: "need"; readonly scope: string; readonly after: number; readonly snapshot: boolean }
+  | {
+      readonly kind: "need";
+      readonly scope: string;
+      readonly after: number;
+      readonly snapshot: boolean;
+      /** Nodes of 0.9.0 ignore it, and send all entries. */
+      readonly only: TableKeys | undefined;
+    }
   | ({ readonly kind: "snapshot"; readonly scope: string } & SnapshotChunk<Op>)
   | { readonly kind: "snapshotMore"; readonly scope: string; readonly id: number; readonly next: number };
 
@@ -51,7 +66,10 @@ export function replicationMessages<Op>(operation: Field<Op>) {
       20,
       { scope: text, first: nat, answer: flag, operations: list(operation, OPERATIONS_PER_MESSAGE) },
     ],
-    need: [21, { scope: text, after: nat, snapshot: flag }],
+    need: [
+      21,
+      { scope: text, after: nat, snapshot: flag, only: trailing(tuple({ names: keys, groups: keys })) },
+    ],
     snapshot: [
       22,
       {

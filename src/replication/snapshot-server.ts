@@ -7,7 +7,7 @@ import {
   SNAPSHOT_IDLE_MS,
   SNAPSHOT_KEPT_MS,
 } from "./limits.ts";
-import type { SequencedOp, SnapshotChunk } from "./messages.ts";
+import type { SequencedOp, SnapshotChunk, TableKeys } from "./messages.ts";
 import type { ReplicationPort } from "./replication.ts";
 import { SentReply } from "./sent-reply.ts";
 
@@ -37,6 +37,8 @@ interface OutgoingSnapshot<Op> {
  * snapshot is remembered after its last chunk, so that a late request does not start another.
  */
 export class SnapshotServer<Op> {
+  /** The peers that want only some entries. This outlasts a snapshot, because `snapshotMore` can start another. */
+  readonly only = new Map<NodeId, TableKeys>();
   readonly #scope: string;
   readonly #port: ReplicationPort<Op>;
   readonly #operationsPerMessage: number;
@@ -78,7 +80,7 @@ export class SnapshotServer<Op> {
     const served: OutgoingSnapshot<Op> = {
       id: this.#lastId,
       upTo,
-      entries: this.#port.ownEntries(),
+      entries: this.#port.ownEntries(this.only.get(to)),
       nextEntry: 0,
       nextChunk: 0,
       resumeAt: 0,

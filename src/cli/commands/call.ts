@@ -42,7 +42,8 @@ export const addCall: AddCommand = (program, done) => {
       const flags = flagsOf<Flags>(command);
       const message = await readMessageFor(flags, argument, args);
       const { strict = false, timeoutMs } = flags;
-      const work = runInCluster(flags, { needsLeases: strict }, async ({ json, node, output, signal }) => {
+      const needs = { needsLeases: strict, target: flags.object ?? name };
+      const work = runInCluster(flags, needs, async ({ json, node, output, signal }) => {
         const ofName = strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope };
         const answer = await (isForMethod(flags)
           ? callMethod(node, flags, name, message, { timeoutMs, signal })

@@ -43,7 +43,8 @@ export const addSend: AddCommand = (program, done) => {
       const flags = flagsOf<Flags>(command);
       const message = await readMessageFor(flags, argument, args);
       const { strict = false, timeoutMs } = flags;
-      const work = runInCluster(flags, { needsLeases: strict }, async ({ node, output, scope, signal }) => {
+      const needs = { needsLeases: strict, target: flags.object ?? name };
+      const work = runInCluster(flags, needs, async ({ node, output, scope, signal }) => {
         if (isForMethod(flags)) {
           // This node is about to leave. An object skips calls whose caller is gone, so wait for its reply. A service's method
           // only has to start.

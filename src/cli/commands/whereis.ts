@@ -23,7 +23,8 @@ export const addWhereis: AddCommand = (program, done) => {
     .action(async (name: string) => {
       const flags = flagsOf<Flags>(command);
       const isStrict = flags.strict === true;
-      const work = runInCluster(flags, { needsLeases: isStrict }, async ({ json, output, scope, signal }) => {
+      const needs = { needsLeases: isStrict, target: name };
+      const work = runInCluster(flags, needs, async ({ json, output, scope, signal }) => {
         const { names, strictNames } = scope;
         const found = isStrict ? await lookUpStrict(strictNames, name, signal) : names.whereis(name);
         if (json) output.document(found ?? null);

@@ -77,6 +77,13 @@ export class Arbiter {
   }
 
   handleClaim(claim: Claim, nowMs: number): void {
+    const { log, node } = this.#context;
+    // A node with partial tables abstains. It never becomes active, so its grant only sends the claimer on to the next arbiter.
+    if (node.isPartial) {
+      const grant = { scope: log.scope, claim: claim.claim, name: claim.name, current: [], taker: undefined };
+      this.#context.send(claim.from, { kind: "granted", ...grant });
+      return;
+    }
     const queue = this.#queueOf(claim.name);
     queue.lastClaimAtMs = nowMs;
     const granted = queue.granted;

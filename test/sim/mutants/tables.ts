@@ -138,8 +138,8 @@ export const TABLES: readonly Mutant[] = [
       },
       {
         file: "src/replication/feed.ts",
-        find: "} else if (position === this.#position && digest !== this.#port.digest()) {",
-        replace: "} else if (position < 0 && digest !== this.#port.digest()) {",
+        find: "} else if (position === this.#position && this.#port.differsFrom(digest)) {",
+        replace: "} else if (position < 0 && this.#port.differsFrom(digest)) {",
       },
     ],
     detectedBy: TABLE_AGREEMENT_RULES,

@@ -191,8 +191,11 @@ describe("a replicated log", () => {
   });
 
   test.each([
-    ["for missing log entries", { kind: "need", scope: "default", after: 1, snapshot: false }],
-    ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
+    [
+      "for missing log entries",
+      { kind: "need", scope: "default", after: 1, snapshot: false, only: undefined },
+    ],
+    ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true, only: undefined }],
     ["for the same part of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
     ["for an unknown snapshot", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
   ] as const)("repeated replication requests are rate-limited per peer (requests %s)", (_, question) => {
@@ -202,13 +205,21 @@ describe("a replicated log", () => {
       owner.replication.write({ key: `k${value}`, value });
     owner.replication.flush();
     const { counts } = owner.replication;
-    owner.replication.message(reader.id, { kind: "need", scope: "default", after: 0, snapshot: true }, 0);
+    owner.replication.message(
+      reader.id,
+      { kind: "need", scope: "default", after: 0, snapshot: true, only: undefined },
+      0,
+    );
     owner.sent.length = 0;
     for (let index = 0; index < 1_000; index += 1) owner.replication.message(reader.id, question, 0);
     expect(owner.sent.length).toBeLessThanOrEqual(REPLIES_PER_RETRY * MESSAGES_PER_REPLY);
     expect(counts.questionsIgnored).toBeGreaterThan(900);
     owner.sent.length = 0;
-    owner.replication.message(other, { kind: "need", scope: "default", after: 1, snapshot: false }, 0);
+    owner.replication.message(
+      other,
+      { kind: "need", scope: "default", after: 1, snapshot: false, only: undefined },
+      0,
+    );
     expect(owner.sent.length).toBeGreaterThan(0);
     owner.sent.length = 0;
     owner.replication.message(reader.id, question, SNAPSHOT_IDLE_MS);
@@ -242,7 +253,11 @@ describe("a replicated log", () => {
     const isServed = (index: number) => {
       const peer = makeNodeId(`peer${index}`, makeIncarnation(1, [0, 3]));
       owner.replication.peerUp(peer, nowMs);
-      owner.replication.message(peer, { kind: "need", scope: "default", after: 0, snapshot: true }, nowMs);
+      owner.replication.message(
+        peer,
+        { kind: "need", scope: "default", after: 0, snapshot: true, only: undefined },
+        nowMs,
+      );
       return owner.sent.splice(0).some(([, { kind }]) => kind === "snapshot");
     };
     for (let index = 0; index < MAX_CONCURRENT_SNAPSHOTS; index += 1) expect(isServed(index)).toBe(true);
@@ -262,7 +277,11 @@ describe("a replicated log", () => {
     );
     for (const peer of peers) {
       owner.replication.peerUp(peer, nowMs);
-      owner.replication.message(peer, { kind: "need", scope: "default", after: 0, snapshot: true }, nowMs);
+      owner.replication.message(
+        peer,
+        { kind: "need", scope: "default", after: 0, snapshot: true, only: undefined },
+        nowMs,
+      );
     }
     const [gone] = peers.splice(-2, 1) as [NodeId];
     owner.replication.peerDown(gone);

@@ -81,7 +81,10 @@ test("a broadcast encodes a stored history once, and does not decode it", async 
   vi.stubGlobal("WeakRef", StrongRef);
   onTestFinished(() => void vi.unstubAllGlobals());
   await say(70, 20);
-  const copies = await copiesIn(() => say(71, 20));
+  const copies = await copiesIn(async () => {
+    await say(71, 20);
+    await shells.eventually(() => client.got.includes(71));
+  });
   expect(client.got).toEqual(["reset", 70, 71]);
   expect(copies.filter(isOfLog)).toHaveLength(1);
 });

@@ -101,7 +101,7 @@ export class MemoryNetwork {
   readonly #lastFrameAtMs = new Map<string, number>();
   readonly #transport: Transport & { maxPayload: number };
   readonly #cuts = new Set<Cut>();
-  #partition: Cut | undefined;
+  #endPartition: (() => void) | undefined;
   readonly effects: FaultCounts = { lostToCut: 0, lostToDrop: 0, lostOneWay: 0, clogged: 0, repeated: 0 };
 
   constructor(options: MemoryNetworkOptions) {
@@ -171,17 +171,11 @@ export class MemoryNetwork {
    */
   partition(groups: readonly (readonly string[])[], options: { readonly blackHole?: boolean } = {}): void {
     this.heal();
-    const sides = sidesOf(groups);
-    this.#partition = {
-      separates: (left, right) => sides.get(left) !== sides.get(right),
-      isBlackHole: options.blackHole === true,
-    };
-    this.#cuts.add(this.#partition);
+    this.#endPartition = this.cut(groups, { ...options, apart: true });
   }
 
   heal(): void {
-    if (this.#partition !== undefined) this.#cuts.delete(this.#partition);
-    this.#partition = undefined;
+    this.#endPartition?.();
   }
 
   /**
@@ -192,7 +186,7 @@ export class MemoryNetwork {
     groups: readonly (readonly string[])[],
     options: { readonly blackHole?: boolean; readonly apart?: boolean } = {},
   ): () => void {
-    const sides = sidesOf(groups);
+    const sides = new Map(groups.flatMap((group, side) => group.map((name) => [name, side] as const)));
     const isPart = (name: string): boolean => options.apart === true || sides.has(name);
     const cut: Cut = {
       separates: (left, right) => isPart(left) && isPart(right) && sides.get(left) !== sides.get(right),
@@ -441,8 +435,4 @@ export class MemoryNetwork {
     const create = () => new MemoryLink(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
     return getOrCreate(outgoing, to, create);
   }
-}
-
-function sidesOf(groups: readonly (readonly string[])[]): ReadonlyMap<string, number> {
-  return new Map(groups.flatMap((group, side) => group.map((name) => [name, side] as const)));
 }

@@ -8,6 +8,7 @@ import { checkKeys, checkWholeNumber } from "../kernel/validation/options.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
+import { keysOf } from "../runtime/waiting/wait-options.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 import type { ProcessClock } from "./process-clock.ts";
 
@@ -34,7 +35,7 @@ export interface MemoryLeaseStore extends LeaseStore {
 }
 
 const DEFAULT_SERVERS = 3;
-const OPTION_KEYS = { servers: true, ttlMs: true } as const satisfies Record<keyof MemoryLeasesOptions, true>;
+const OPTION_KEYS = keysOf<MemoryLeasesOptions>({ servers: true, ttlMs: true });
 
 /**
  * Creates in-memory lease servers for real nodes in one program, to try out and test strict names without installing a server.
@@ -46,7 +47,7 @@ const OPTION_KEYS = { servers: true, ttlMs: true } as const satisfies Record<key
  * @throws InvalidArgumentError naming the invalid option
  */
 export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStore {
-  checkKeys(options, new Set(Object.keys(OPTION_KEYS)), "memoryLeases()");
+  checkKeys(options, OPTION_KEYS, "memoryLeases()");
   const { servers = DEFAULT_SERVERS, ttlMs = DEFAULT_LEASE_SETTINGS.ttlMs } = options;
   if (checkWholeNumber("servers", servers, MAX_SERVERS) % 2 === 0)
     throw new InvalidArgumentError("servers", servers, `an odd number from 1 to ${MAX_SERVERS}`);
@@ -58,20 +59,16 @@ export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStor
   return new CuttableLeases(servers, settings, realClock, new SystemRandom());
 }
 
-interface Cut {
-  readonly server: number;
-  readonly node: NodeId | undefined;
-}
-
 export class CuttableLeases implements MemoryLeaseStore {
   readonly kind = "memory";
-  readonly opensLate: boolean = false;
+  opensLate = false;
   readonly servers: readonly string[];
   readonly settings: LeaseSettings;
   /** In a simulation, the latest OS process of each node name. */
   readonly processes = new Map<string, ProcessClock>();
   readonly #store: MemoryLeases;
-  #cuts: Cut[] = [];
+  /** The functions that end the cuts. */
+  readonly #cuts: (() => void)[] = [];
 
   constructor(servers: number, settings: LeaseSettings, clock: Clock, random: Random, serverClock = clock) {
     this.#store = new MemoryLeases({
@@ -101,9 +98,9 @@ export class CuttableLeases implements MemoryLeaseStore {
   cut(name: string, node?: NodeId): void {
     const server = this.servers.indexOf(name);
     if (server < 0) throw new InvalidArgumentError("server", name, `one of ${this.servers.join(", ")}`);
-    const cut = { server, node: node === undefined ? undefined : checkNodeId(node) };
-    this.#cuts.push(cut);
-    this.#store.cut(cut.server, cut.node);
+    const client = node === undefined ? undefined : checkNodeId(node);
+    this.#cuts.push(() => this.#store.heal(server, client));
+    this.#store.cut(server, client);
   }
 
   /** Makes each listed server reachable only for the node names on its side. Returns a function that ends the partition. */
@@ -116,8 +113,6 @@ export class CuttableLeases implements MemoryLeaseStore {
   }
 
   heal(): void {
-    const cuts = this.#cuts;
-    this.#cuts = [];
-    for (const { server, node } of cuts) this.#store.heal(server, node);
+    for (const end of this.#cuts.splice(0)) end();
   }
 }

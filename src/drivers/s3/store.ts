@@ -67,7 +67,26 @@ export class S3ObjectStore implements ObjectStore {
   }
 
   claim(id: ObjectId, token: bigint | undefined, request?: StoreRequest): Promise<Claimed | "superseded"> {
-    return withRequest(request, (request) => this.#claim(id, token, request));
+    return withRequest(request, async (request) => {
+      const name = fileOf(id);
+      for (let round = 0; round < MAX_ROUNDS; round += 1) {
+        const former = await this.#read(name, request);
+        const highest = former?.head.token ?? 0n;
+        if (token !== undefined && token < highest) return "superseded";
+        const head: FileHeader = {
+          ...{ key: encodeId(id).key, version: undefined, alarmMs: undefined, alarm: undefined },
+          ...former?.head,
+          ...{ turn: this.#turnAfter(former?.head.turn), seq: 0, token: token ?? highest },
+        };
+        const state = former?.state ?? new Uint8Array();
+        const written = await this.#bucket.replace(name, encodeBody(head, state), former?.etag, request);
+        // Even if this claim was written after all, no owner uses its number, and the next round supersedes it.
+        if (written.kind === "changed") continue;
+        this.#remember(name, { etag: written.etag, head });
+        return { turn: head.turn, record: recordOf(head, state) };
+      }
+      throw tooManyRounds(id);
+    });
   }
 
   save(
@@ -77,11 +96,41 @@ export class S3ObjectStore implements ObjectStore {
     record: ObjectRecord | undefined,
     request?: StoreRequest,
   ): Promise<"saved" | "superseded"> {
-    return withRequest(
-      request,
-      (request) => this.#save(id, turn, seq, record, request),
-      record?.state.length,
-    );
+    const run = async (request: StoreRequest): Promise<"saved" | "superseded"> => {
+      const name = fileOf(id);
+      let cached = this.#cache.get(name);
+      // If the server's If-Match ignores a missing file, read first. Otherwise a former owner could revive a deleted object.
+      if (cached?.head.turn !== turn || !this.#bucket.refusesMissing) cached = undefined;
+      let isCertain = true;
+      for (let round = 0; round < MAX_ROUNDS; round += 1) {
+        cached ??= await this.#read(name, request, HEAD_RANGE);
+        const former = cached?.head;
+        if (cached === undefined || former?.turn !== turn || seq < former.seq) {
+          this.#cache.delete(name);
+          if (isCertain) return "superseded";
+          throw new Error(
+            "The S3 bucket did not confirm the save, and another writer has claimed the object since.",
+          );
+        }
+        if (seq === former.seq) return "saved";
+        const head = headAfter(former, id, seq, record);
+        if (head.alarm !== undefined && head.alarm !== former.alarm)
+          await this.#bucket.write(head.alarm, request);
+        const body = encodeBody(head, record?.state ?? new Uint8Array());
+        const written = await this.#bucket.replace(name, body, cached.etag, request);
+        if (written.kind === "written") {
+          this.#remember(name, { etag: written.etag, head });
+          // Best-effort cleanup: the old entry is stale now, and `due` would remove it too.
+          if (former.alarm !== undefined && head.alarm !== former.alarm)
+            void this.#bucket.discard(former.alarm);
+          return "saved";
+        }
+        isCertain &&= written.isCertain;
+        cached = undefined;
+      }
+      throw tooManyRounds(id);
+    };
+    return withRequest(request, run, record?.state.length);
   }
 
   due(
@@ -91,7 +140,29 @@ export class S3ObjectStore implements ObjectStore {
     limit: number,
     request?: StoreRequest,
   ): Promise<readonly DueAlarm[]> {
-    return withRequest(request, (request) => this.#due(type, shard, beforeMs, limit, request));
+    return withRequest(request, async (request) => {
+      const typeName = nameOf(checkType(type));
+      const due: DueAlarm[] = [];
+      const damage = new DamageCollector();
+      for await (const entries of entriesBefore(
+        this.#bucket,
+        shardFolder(typeName, shard),
+        beforeMs,
+        request,
+      )) {
+        while (due.length < limit && entries.length > 0) {
+          const some = entries.splice(0, limit - due.length);
+          const found = await Promise.all(
+            some.map((entry) => damage.skip(this.#alarmOf(typeName, entry, request))),
+          );
+          due.push(
+            ...found.flatMap((alarm) => (alarm !== undefined && alarm.atMs < beforeMs ? [alarm] : [])),
+          );
+        }
+        if (due.length >= limit) break;
+      }
+      return damage.throwIfEmpty(due);
+    });
   }
 
   dueShards(type: string, beforeMs: number, request?: StoreRequest): Promise<readonly number[]> {
@@ -100,8 +171,37 @@ export class S3ObjectStore implements ObjectStore {
     );
   }
 
-  list(type: string, query: KeyQuery, request?: StoreRequest): Promise<KeyPage> {
-    return withRequest(request, (request) => this.#list(type, query, request));
+  /** With a prefix, lists the names that start with it, then the hashed names. The cursor is that step, and the server's token. */
+  list(type: string, { after = "0", limit, prefix }: KeyQuery, request?: StoreRequest): Promise<KeyPage> {
+    return withRequest(request, async (request) => {
+      const starts = prefix === "" ? [""] : [...(nameOf(prefix) === prefix ? [prefix] : []), "~"];
+      const step = Number(after[0]);
+      const options = { token: after.slice(1) || undefined, size: Math.min(limit, MAX_LISTED) };
+      const page = await this.#bucket.list(
+        `${nameOf(checkType(type))}/objects/${starts[step] ?? ""}`,
+        options,
+        request,
+      );
+      const unreadable: string[] = [];
+      const keysIn = async (name: string): Promise<readonly Key[]> => {
+        try {
+          const { head } = (await this.#read(name, request, HEAD_RANGE)) ?? {};
+          return head?.version === undefined ? [] : [decodeKey(head.key)];
+        } catch (error) {
+          if (!(error instanceof DamagedError)) throw error;
+          unreadable.push(`The key of an object is unknown. ${error.message}`);
+          return [];
+        }
+      };
+      // S3 consoles create folder markers, whose names end with a slash.
+      const found = await Promise.all(page.names.filter((name) => !name.endsWith("/")).map(keysIn));
+      const nextStep = step + 1 < starts.length ? `${step + 1}` : undefined;
+      return {
+        keys: found.flat().filter((key) => hasPrefix(key, prefix)),
+        next: page.next === undefined ? nextStep : `${step}${page.next}`,
+        unreadable,
+      };
+    });
   }
 
   read(id: ObjectId, request?: StoreRequest): Promise<ObjectRecord | undefined> {
@@ -109,135 +209,6 @@ export class S3ObjectStore implements ObjectStore {
       const file = await this.#read(fileOf(id), request);
       return file && recordOf(file.head, file.state);
     });
-  }
-
-  /** With a prefix, lists the names that start with it, then the hashed names. The cursor is that step, and the server's token. */
-  async #list(
-    type: string,
-    { after = "0", limit, prefix }: KeyQuery,
-    request: StoreRequest,
-  ): Promise<KeyPage> {
-    const starts = prefix === "" ? [""] : [...(nameOf(prefix) === prefix ? [prefix] : []), "~"];
-    const step = Number(after[0]);
-    const options = { token: after.slice(1) || undefined, size: Math.min(limit, MAX_LISTED) };
-    const page = await this.#bucket.list(
-      `${nameOf(checkType(type))}/objects/${starts[step] ?? ""}`,
-      options,
-      request,
-    );
-    const unreadable: string[] = [];
-    const keysIn = async (name: string): Promise<readonly Key[]> => {
-      try {
-        const { head } = (await this.#read(name, request, HEAD_RANGE)) ?? {};
-        return head?.version === undefined ? [] : [decodeKey(head.key)];
-      } catch (error) {
-        if (!(error instanceof DamagedError)) throw error;
-        unreadable.push(`The key of an object is unknown. ${error.message}`);
-        return [];
-      }
-    };
-    // S3 consoles create folder markers, whose names end with a slash.
-    const found = await Promise.all(page.names.filter((name) => !name.endsWith("/")).map(keysIn));
-    const nextStep = step + 1 < starts.length ? `${step + 1}` : undefined;
-    return {
-      keys: found.flat().filter((key) => hasPrefix(key, prefix)),
-      next: page.next === undefined ? nextStep : `${step}${page.next}`,
-      unreadable,
-    };
-  }
-
-  async #claim(
-    id: ObjectId,
-    token: bigint | undefined,
-    request: StoreRequest,
-  ): Promise<Claimed | "superseded"> {
-    const name = fileOf(id);
-    for (let round = 0; round < MAX_ROUNDS; round += 1) {
-      const former = await this.#read(name, request);
-      const highest = former?.head.token ?? 0n;
-      if (token !== undefined && token < highest) return "superseded";
-      const head: FileHeader = {
-        ...{ key: encodeId(id).key, version: undefined, alarmMs: undefined, alarm: undefined },
-        ...former?.head,
-        ...{ turn: this.#turnAfter(former?.head.turn), seq: 0, token: token ?? highest },
-      };
-      const state = former?.state ?? new Uint8Array();
-      const written = await this.#bucket.replace(name, encodeBody(head, state), former?.etag, request);
-      // Even if this claim was written after all, no owner uses its number, and the next round supersedes it.
-      if (written.kind === "changed") continue;
-      this.#remember(name, { etag: written.etag, head });
-      return { turn: head.turn, record: recordOf(head, state) };
-    }
-    throw tooManyRounds(id);
-  }
-
-  async #save(
-    id: ObjectId,
-    turn: bigint,
-    seq: number,
-    record: ObjectRecord | undefined,
-    request: StoreRequest,
-  ): Promise<"saved" | "superseded"> {
-    const name = fileOf(id);
-    let cached = this.#cache.get(name);
-    // If the server's If-Match ignores a missing file, read first. Otherwise a former owner could revive a deleted object.
-    if (cached?.head.turn !== turn || !this.#bucket.refusesMissing) cached = undefined;
-    let isCertain = true;
-    for (let round = 0; round < MAX_ROUNDS; round += 1) {
-      cached ??= await this.#read(name, request, HEAD_RANGE);
-      const former = cached?.head;
-      if (cached === undefined || former?.turn !== turn || seq < former.seq) {
-        this.#cache.delete(name);
-        if (isCertain) return "superseded";
-        throw new Error(
-          "The S3 bucket did not confirm the save, and another writer has claimed the object since.",
-        );
-      }
-      if (seq === former.seq) return "saved";
-      const head = headAfter(former, id, seq, record);
-      if (head.alarm !== undefined && head.alarm !== former.alarm)
-        await this.#bucket.write(head.alarm, request);
-      const body = encodeBody(head, record?.state ?? new Uint8Array());
-      const written = await this.#bucket.replace(name, body, cached.etag, request);
-      if (written.kind === "written") {
-        this.#remember(name, { etag: written.etag, head });
-        // Best-effort cleanup: the old entry is stale now, and `due` would remove it too.
-        if (former.alarm !== undefined && head.alarm !== former.alarm)
-          void this.#bucket.discard(former.alarm);
-        return "saved";
-      }
-      isCertain &&= written.isCertain;
-      cached = undefined;
-    }
-    throw tooManyRounds(id);
-  }
-
-  async #due(
-    type: string,
-    shard: number,
-    beforeMs: number,
-    limit: number,
-    request: StoreRequest,
-  ): Promise<readonly DueAlarm[]> {
-    const typeName = nameOf(checkType(type));
-    const due: DueAlarm[] = [];
-    const damage = new DamageCollector();
-    for await (const entries of entriesBefore(
-      this.#bucket,
-      shardFolder(typeName, shard),
-      beforeMs,
-      request,
-    )) {
-      while (due.length < limit && entries.length > 0) {
-        const some = entries.splice(0, limit - due.length);
-        const found = await Promise.all(
-          some.map((entry) => damage.skip(this.#alarmOf(typeName, entry, request))),
-        );
-        due.push(...found.flatMap((alarm) => (alarm !== undefined && alarm.atMs < beforeMs ? [alarm] : [])));
-      }
-      if (due.length >= limit) break;
-    }
-    return damage.throwIfEmpty(due);
   }
 
   /** Returns the alarm for an entry, or undefined if the entry is stale or its save has not completed yet. */

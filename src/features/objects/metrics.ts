@@ -5,7 +5,7 @@ import {
   type Histogram,
   type MetricSink,
 } from "../../runtime/telemetry/metrics.ts";
-import { MethodMetrics, type MethodStats } from "../methods/metrics.ts";
+import { type MethodStats, MethodTable } from "../methods/metrics.ts";
 
 /** What the objects of one type have done on this node, since the node started. */
 export interface ObjectTypeStats {
@@ -21,29 +21,18 @@ export interface ObjectTypeStats {
   readonly mailboxBytes: number;
 }
 
-/** The metrics of one object type. They outlive its host, so that counters never go down. */
-export class TypeMetrics {
+/** The metrics of one object type. */
+export class TypeMetrics extends MethodTable {
   readonly queueWait: Durations;
   readonly saveLatency: Durations;
   mailboxBytes = 0;
-  /** The failures of calls whose caller had already given up. */
-  lateFailures = 0;
   readonly #refusals: CountersByLabel;
-  readonly #methods = new Map<string, MethodMetrics>();
-  readonly #sink: MetricSink | undefined;
-  readonly #type: string;
 
   constructor(sink: MetricSink | undefined, type: string) {
-    this.#sink = sink;
-    this.#type = type;
+    super(sink, "object", { type });
     this.queueWait = new Durations(sink, "object.queue.wait", { type });
     this.saveLatency = new Durations(sink, "object.save.duration", { type });
     this.#refusals = new CountersByLabel(sink, "object.refusals", { type }, "limit");
-  }
-
-  /** @param name a call, read or hook of the definition. A caller's name must be checked first, since each one is kept */
-  method(name: string): MethodMetrics {
-    return this.#methods.get(name) ?? this.#add(name);
   }
 
   /** Counts a call that failed before it began. */
@@ -61,18 +50,12 @@ export class TypeMetrics {
 
   snapshot(): ObjectTypeStats {
     return {
-      methods: Object.fromEntries(Array.from(this.#methods, ([name, method]) => [name, method.snapshot()])),
+      methods: this.methods(),
       queueWait: this.queueWait.snapshot(),
       saveLatency: this.saveLatency.snapshot(),
       refusals: this.#refusals.snapshot(),
       mailboxBytes: this.mailboxBytes,
     };
-  }
-
-  #add(name: string): MethodMetrics {
-    const method = new MethodMetrics(this.#sink, "object", { type: this.#type, method: name });
-    this.#methods.set(name, method);
-    return method;
   }
 }
 

@@ -3,8 +3,36 @@ import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import type { Clock } from "../../kernel/time/clock.ts";
 import type { MemoryConnection, MemorySubscription } from "./connection.ts";
 import { once } from "./once.ts";
-import { type PipeShape, through } from "./pipe.ts";
-import { Route } from "./route.ts";
+import { Pipe, type PipeShape, through } from "./pipe.ts";
+
+/** One direction of the link between two bus servers: a route, a gateway or a leaf connection. */
+class Route extends Pipe {
+  /** The bytes of all frames that have entered the route. */
+  sentBytes = 0;
+  #breaks = 0;
+
+  get isBroken(): boolean {
+    return this.#breaks > 0;
+  }
+
+  override send(bytes: number, done: (isLost: boolean) => void): void {
+    if (this.isBroken) done(true);
+    else {
+      this.sentBytes += bytes;
+      super.send(bytes, done);
+    }
+  }
+
+  /** Loses everything until `repair` has been called once for each break. */
+  break(): void {
+    this.#breaks += 1;
+    this.reset();
+  }
+
+  repair(): void {
+    this.#breaks -= 1;
+  }
+}
 
 /** The link between two bus servers. Its faults affect both directions, and return a function that ends them. */
 export interface ServerLink {

@@ -25,11 +25,6 @@ interface SandboxOptions {
   onFailure(cause: unknown): void;
 }
 
-/** Lease servers that nodes connect to on first use, so that the many simulations without strict names have no lease traffic. */
-class LazyLeases extends CuttableLeases {
-  override readonly opensLate = true;
-}
-
 const LEASE_SERVERS = 3;
 /** Far above the ids of real timers, which `clearTimeout` takes too. */
 const FIRST_TIMER_ID = 2 ** 40;
@@ -66,7 +61,9 @@ export class Sandbox implements SharedState {
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.objects = new SimulatedObjects(clock, random.fork("objects"), () => skipper.onFault());
     const serverClock = skipper.clock.skipping.leases;
-    this.leases = new LazyLeases(LEASE_SERVERS, settings, clock, random.fork("leases"), serverClock);
+    this.leases = new CuttableLeases(LEASE_SERVERS, settings, clock, random.fork("leases"), serverClock);
+    // Nodes connect on first use, so that the many simulations without strict names have no lease traffic.
+    this.leases.opensLate = true;
     this.ports = new Ports(clock, random.fork("ports"), options.delayMs);
     this.workload = new SimulatedProcess("simulation", clock, random.fork("code"), this);
   }

@@ -1,3 +1,4 @@
+import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { NodeDownError } from "../../../kernel/errors/errors.ts";
 import { quote } from "../../../kernel/errors/quote.ts";
@@ -134,9 +135,7 @@ export class LostHosts {
   }
 
   #record(pid: Pid, isLoss: boolean): void {
-    this.#departed.set(pid, isLoss);
-    const [oldest] = this.#departed.keys();
-    if (oldest !== undefined && this.#departed.size > MAX_DEPARTED) this.#departed.delete(oldest);
+    evictOldest(this.#departed.set(pid, isLoss), MAX_DEPARTED);
     if (!isLoss) return;
     this.#losses += 1;
     this.#latest = pid;

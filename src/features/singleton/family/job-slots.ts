@@ -1,3 +1,4 @@
+import { addCount } from "../../../kernel/collections/add-count.ts";
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 
 /**
@@ -15,8 +16,7 @@ export class JobSlots {
 
   count(family: string, key: string, change: 1 | -1): void {
     const keys = getOrCreate(this.#families, family, () => new Map<string, number>());
-    keys.set(key, (keys.get(key) ?? 0) + change);
-    if (keys.get(key) === 0) keys.delete(key);
+    addCount(keys, key, change);
     if (keys.size === 0) this.#families.delete(family);
   }
 }

@@ -2,9 +2,9 @@ import { LimitExceededError } from "../../../../kernel/errors/errors.ts";
 import { stateSizerOf } from "../../../../kernel/internal-symbols.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
 import type { Value } from "../../../../kernel/values/value.ts";
-import type { NodeCore } from "../../../../node/core.ts";
 import type { Key, ObjectRecord } from "../../store.ts";
 import type { AnyDefinition } from "../../types.ts";
+import type { ActivationHost } from "./activation-host.ts";
 import {
   type Answers,
   callsIn,
@@ -24,11 +24,7 @@ const NOT_DECODED: unique symbol = Symbol("not decoded");
 /** Calls without an `id` remove expired ids at most this often, because that decodes all of them. */
 const TRIM_MS = 3_600_000;
 
-interface StateHost {
-  readonly store: object | undefined;
-  readonly definition: AnyDefinition;
-  readonly cluster: { readonly core: NodeCore };
-}
+type StateHost = Pick<ActivationHost<unknown>, "cluster" | "definition" | "store">;
 
 /** The state that reads see while `record` is the last saved record. */
 interface ReadView {

@@ -16,7 +16,7 @@ interface Waiter {
 
 /**
  * Tracks which changes of one activation are saved, and holds back replies and effects until their changes are. One save is in
- * flight at a time, and the next one includes all changes since. This class is synchronous: its owner talks to the store.
+ * flight at a time, and the next one includes all changes since. This class is synchronous: `Saver` talks to the store.
  */
 export class SaveTracker {
   /** The record after the last change, and the last one that the store confirmed. Only the latter may be revealed to others. */

@@ -47,12 +47,11 @@ export class NotSavedError extends Error {
 }
 
 /** Writes the changes of one activation to its store, and runs the callbacks that wait for them. */
-export class Saver {
+export class Saver extends SaveTracker {
   /** What the store gets in place of a deletion. */
   remnant: ObjectRecord | undefined;
   readonly #owner: SaverOwner;
   readonly #turn: bigint;
-  readonly #tracker: SaveTracker;
   #isEnded = false;
   #isSaving = false;
   #isRetrying = false;
@@ -70,43 +69,15 @@ export class Saver {
     owner: SaverOwner,
     { record, remnant, turn }: Claimed & { readonly remnant?: ObjectRecord | undefined },
   ) {
+    super(record);
     this.remnant = remnant;
     this.#owner = owner;
     this.#turn = turn;
-    this.#tracker = new SaveTracker(record);
-  }
-
-  /** The record after the last change. */
-  get latest(): ObjectRecord | undefined {
-    return this.#tracker.latest;
-  }
-
-  /** The last record that the store confirmed. Only this one may be revealed to others. */
-  get saved(): ObjectRecord | undefined {
-    return this.#tracker.saved;
-  }
-
-  get savedSeq(): number {
-    return this.#tracker.savedSeq;
   }
 
   /** The store's claim number. Undefined without a store. */
   get turn(): bigint | undefined {
     return this.#owner.store && this.#turn;
-  }
-
-  get isSaved(): boolean {
-    return this.#tracker.isSaved;
-  }
-
-  /** True if no more saves will be made. */
-  get isClosed(): boolean {
-    return this.#tracker.isClosed;
-  }
-
-  /** Number of callbacks waiting for a save. */
-  get waiting(): number {
-    return this.#tracker.waiting;
   }
 
   /** Position in the store's queue of the save that the next change would join. Undefined if no save is queued. */
@@ -121,22 +92,17 @@ export class Saver {
     if (this.#queued !== undefined) this.#owner.store?.saves.resume(this.#queued);
   }
 
-  change(record: ObjectRecord | undefined): void {
-    this.#tracker.change(record);
+  override change(record: ObjectRecord | undefined): void {
+    super.change(record);
     const { id, observer, store, turn } = this.#owner;
     if (store !== undefined) observer.startSave(id, turn);
     if (store === undefined) {
-      this.#tracker.begin();
-      this.#confirm();
+      this.begin();
+      this.confirm();
     } else if (!this.#isSaving) {
       this.#isSaving = true;
       void this.#saveAll(store);
     }
-  }
-
-  /** Calls `saved` once all changes so far are in the store, immediately if they already are. */
-  whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
-    this.#tracker.whenSaved(saved, failed);
   }
 
   /**
@@ -156,13 +122,13 @@ export class Saver {
         if (onRetry !== undefined) this.#retryListeners?.delete(onRetry);
         resolve();
       };
-      this.#tracker.whenSaved(saved, (outcome) => reject(new NotSavedError(outcome)));
+      this.whenSaved(saved, (outcome) => reject(new NotSavedError(outcome)));
     });
   }
 
   /** Deletes the store entry of an object that never had a state. The entry holds only the claim. */
   deleteIfEmpty(): void {
-    if (this.#owner.store !== undefined && this.saved === undefined && !this.#tracker.hasChanged)
+    if (this.#owner.store !== undefined && this.saved === undefined && !this.hasChanged)
       this.change(undefined);
   }
 
@@ -175,33 +141,32 @@ export class Saver {
   /** Stops saving, and fails all waiters. */
   end(): void {
     this.#isEnded = true;
-    this.#tracker.abandon(false);
+    this.abandon(false);
   }
 
-  #confirm(): void {
-    this.#tracker.confirm();
+  override confirm(): void {
+    super.confirm();
     this.#owner.onSaved();
   }
 
   /** Never rejects. */
   async #saveAll(client: StoreClient): Promise<void> {
     const { clock, counts, id, observer } = this.#owner;
-    const tracker = this.#tracker;
-    while (!tracker.isSaved && !tracker.isClosed) {
+    while (!this.isSaved && !this.isClosed) {
       let save: Save | undefined;
       let spans: readonly Span[] | undefined;
       let span: WorkSpan | undefined;
       const sinceMs = monotonicNow(clock);
       this.#queued = {
         isRetry: false,
-        isWanted: () => !tracker.isClosed,
+        isWanted: () => !this.isClosed,
         // A change that no caller waited for, such as one made by an alarm, keeps its position in the queue.
         isAbandonedAt: (atMs) => sinceMs < this.#awaitedUntilMs && this.#awaitedUntilMs < atMs,
-        bytes: () => bytesOf(tracker.latest),
-        timeoutMs: () => saveTimeoutMs(0, bytesOf(tracker.latest)),
+        bytes: () => bytesOf(this.latest),
+        timeoutMs: () => saveTimeoutMs(0, bytesOf(this.latest)),
         send: (request) => {
           this.#queued = undefined;
-          save = tracker.begin();
+          save = this.begin();
           spans = save && observer.takeSaves(id);
           span = spans && shareSpans(spans);
           return save && this.#send(client, save, span, request);
@@ -217,13 +182,13 @@ export class Saver {
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
       if (this.#isEnded) break;
-      if (result === "saved") this.#confirm();
+      if (result === "saved") this.confirm();
       else {
-        tracker.abandon(true);
+        this.abandon(true);
         this.#owner.onSuperseded();
       }
     }
-    endSaves(observer.takeSaves(id), tracker.isSaved);
+    endSaves(observer.takeSaves(id), this.isSaved);
     this.#retryListeners = undefined;
     this.#isSaving = false;
   }
@@ -257,7 +222,7 @@ export class Saver {
       bytes: () => bytesOf(record),
       timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
       send: (request) => {
-        this.#tracker.recordRetry();
+        this.recordRetry();
         return this.#send(client, save, span, request);
       },
       read: readSave,

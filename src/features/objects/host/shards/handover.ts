@@ -8,9 +8,8 @@ import { HANDOVER, type HandoverFields, type HostRequest, LARGE_HANDOVER } from 
 import type { Placement } from "../../placement.ts";
 import { keyOfText } from "../../shards.ts";
 import type { ObjectRecord } from "../../store.ts";
-import type { StoreClient } from "../../stores/client/store-client.ts";
-import type { AnyDefinition } from "../../types.ts";
 import { asViewed, isViewed, ownCopy } from "../activation/record.ts";
+import type { HostSettings } from "../host-settings.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
 import type { HostMembership } from "./membership.ts";
@@ -37,11 +36,7 @@ const NO_ROOM =
 
 interface HandoverOptions {
   readonly cluster: Cluster;
-  readonly settings: {
-    readonly type: string;
-    readonly definition: AnyDefinition;
-    readonly store: StoreClient | undefined;
-  };
+  readonly settings: Pick<HostSettings, "definition" | "store" | "type">;
   /** The pid of this host. */
   readonly pid: Pid;
   readonly table: ObjectTable;

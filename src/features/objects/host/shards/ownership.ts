@@ -8,6 +8,7 @@ import type { Lease } from "../../../../node/strict/types.ts";
 import type { Scope } from "../../../../node/types.ts";
 import type { ImmediateResolver } from "../../../../resolve/resolvers.ts";
 import type { Process } from "../../../../runtime/types.ts";
+import { deferred } from "../../../../runtime/waiting/waits.ts";
 import type { Cluster } from "../../cluster.ts";
 import { hasRoom } from "../../queue-capacity.ts";
 import type { StopReason } from "../../types.ts";
@@ -100,7 +101,7 @@ export class Ownership {
   /** Number of concurrent moves allowed on top of `MAX_MOVES`. */
   #extraMoves = 0;
   #cancelReconcile: Cancel | undefined;
-  #onEmpty: (() => void) | undefined;
+  readonly #empty = deferred<void>();
   #stopReason: StopReason = "moved";
 
   constructor(options: OwnershipOptions) {
@@ -196,11 +197,8 @@ export class Ownership {
     this.moveScale = Math.min(Math.max(1, scale), LEAVE_SCALE.max);
     this.#leaving.abort();
     this.#setAssigned(new Set());
-    const empty = new Promise<void>((resolve) => {
-      this.#onEmpty = resolve;
-    });
     this.#reconcile();
-    await empty;
+    await this.#empty.promise;
   }
 
   /** Handles a notice to the host process, which holds the shard names. */
@@ -226,7 +224,7 @@ export class Ownership {
 
   #reconcile(): void {
     this.#releaseUnassigned();
-    if (this.#leaving.signal.aborted && this.#shards.size === 0) this.#onEmpty?.();
+    if (this.#leaving.signal.aborted && this.#shards.size === 0) this.#empty.resolve();
   }
 
   /** Releases the shards that are assigned to other hosts. */

@@ -41,7 +41,6 @@ async function checkReach(
     STORE_CHECK_MS,
     (request) => client.store.due(type, 0, 0, 1, request),
     readDue,
-    () => STORE_CHECK_MS,
   );
   const { loads, saves, searches } = client;
   const wasDown = searches.failures.times > 0;

@@ -218,7 +218,7 @@ export class StoreProbe {
     onAnswer: () => unknown,
   ): Promise<StoreResult<unknown>> {
     const { clock } = this.#options.client;
-    const result = await sendToStore(clock, timeoutMs, send, onAnswer, () => timeoutMs);
+    const result = await sendToStore(clock, timeoutMs, send, onAnswer);
     if ("failure" in result && (isDamage(result.failure) || result.failure instanceof InvalidArgumentError))
       onAnswer();
     return result;

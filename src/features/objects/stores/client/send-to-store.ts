@@ -54,7 +54,7 @@ export function startRequest<T>(
   clock: Clock,
   timeoutMs: number,
   { read, send }: { send(request: StoreRequest): unknown; read(reply: unknown): T },
-  stalledMs: () => number,
+  stalledMs: (() => number) | undefined,
   onResult: (result: StoreResult<T>) => void,
 ): void {
   let late: Deferred<{ readonly answer: T }> | undefined;
@@ -93,7 +93,6 @@ export function sendToStore<T>(
   timeoutMs: number,
   send: (request: StoreRequest) => unknown,
   read: (reply: unknown) => T,
-  stalledMs: () => number,
 ): Promise<StoreResult<T>> {
-  return new Promise((resolve) => startRequest(clock, timeoutMs, { read, send }, stalledMs, resolve));
+  return new Promise((resolve) => startRequest(clock, timeoutMs, { read, send }, undefined, resolve));
 }

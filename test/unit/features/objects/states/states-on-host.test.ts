@@ -39,7 +39,8 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
   return { changeTo, clock, context, host, is };
 }
 
-const replyOf = (change: StateChange) => Promise.race([change.answered, settle().then(() => "no reply")]);
+const replyOf = (change: StateChange) =>
+  Promise.race([change.answered.promise, settle().then(() => "no reply")]);
 
 function runOn(change: StateChange, latest: ObjectRecord | undefined) {
   const activation = {
@@ -187,12 +188,14 @@ function serve(store?: Parameters<typeof fakeHost>[0], otherOwner?: string) {
   const handed = { get: () => [RECORD], keysOf: () => ["kc", "x", '["kd"]', "ka", "kb"] };
   const table = { handed, slotOf: () => undefined, slotsOf: () => [] };
   const acquire = vi.fn((_shard: number, _waiter: { notify(isOwned: boolean): void }) => false);
-  const requests = new StateRequests({ ...fake.host, table } as never, {
+  const requests = new StateRequests({
+    ...fake.host,
+    table,
     type: "cart",
-    pid: pidOf("a"),
-    ownership: { owns: () => fake.is.owner, acquire } as never,
-    placement: { otherOwnerOf: () => otherOwner } as never,
-  });
+    process: { pid: pidOf("a") },
+    ownership: { owns: () => fake.is.owner, acquire },
+    placement: { otherOwnerOf: () => otherOwner },
+  } as never);
   const ask = async (request: object): Promise<unknown> => {
     const bytes = pack(request);
     const reply = await requests.receive(

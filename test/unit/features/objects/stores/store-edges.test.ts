@@ -40,7 +40,7 @@ test.each<[string, () => Promise<unknown>, string]>([
   useFakeTime();
   const clock = new VirtualClock();
   expect(await Promise.allSettled([withDeadline(100, run)])).toMatchObject([{ status }]);
-  const result = await sendToStore(clock, 100, run, String, () => 0);
+  const result = await sendToStore(clock, 100, run, String);
   await settle();
   expect(Object.keys(result)).toEqual([status === "fulfilled" ? "answer" : "failure"]);
   expect([vi.getTimerCount(), clock.pending]).toEqual([0, 0]);
@@ -75,13 +75,7 @@ test.each([
   ["a malformed", "dropped", "nonsense", "nothing"],
 ])("%s store reply that arrives after the timeout is %s", async (_kind, _outcome, reply, expected) => {
   const clock = new VirtualClock();
-  const sending = sendToStore(
-    clock,
-    100,
-    () => settle().then(() => reply),
-    readSave,
-    () => 100,
-  );
+  const sending = sendToStore(clock, 100, () => settle().then(() => reply), readSave);
   clock.advanceBy(100);
   const result = await sending;
   expect(result).toMatchObject({ failure: expect.any(StoreTimeoutError) });

@@ -75,11 +75,12 @@ test("a host publishes its shard changes in 2 ms batches, and omits shards that 
 test("a leaving host publishes each change of its status once, and nothing after it has left", () => {
   const { cluster, membership, metas, shells } = setUp();
   membership.publishSoon();
-  for (const onStop of [undefined, undefined, "slow"] as const) membership.setLeaving("stopping", onStop);
+  for (const onStop of [undefined, undefined, "slow"] as const)
+    membership.setDeparture({ leaving: "stopping", ...(onStop && { onStop }) });
   expect(shells.clock.pending).toBe(0);
   membership.close();
   membership.leave();
-  membership.setLeaving("idle", undefined);
+  membership.setDeparture({ leaving: "idle" });
   expect(metas.slice(1).map(({ isAble, leaving, onStop }) => [isAble, leaving, onStop])).toEqual([
     [true, "stopping", undefined],
     [true, "stopping", "slow"],

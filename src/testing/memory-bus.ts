@@ -223,7 +223,8 @@ export class MemoryNetwork {
 
   /** Drops a node's connection until `reconnect`. Frames in flight to or from it are lost. */
   disconnect(name: string): void {
-    this.#connections.get(name)?.drop();
+    this.disconnectUnnoticed(name);
+    this.noticeDrop(name);
   }
 
   /** Like `disconnect`, but the node does not notice until `noticeDrop` or a reconnect. Frames that it sends are lost. */

@@ -230,11 +230,12 @@ export class ProcessClock implements Clock {
     });
   }
 
-  #setTurn(inMs: number): void {
+  /** @param isOwnEvent true to let microtasks run first, even without a delay */
+  #setTurn(inMs: number, isOwnEvent = inMs !== 0): void {
     if (this.#isTurnSet) return;
     this.#isTurnSet = true;
-    if (inMs === 0) this.#global.endOfTurn(this.#runTurn);
-    else this.#global.after(inMs, this.#runTurn);
+    if (isOwnEvent) this.#global.after(inMs, this.#runTurn);
+    else this.#global.endOfTurn(this.#runTurn);
   }
 
   /** Runs one end-of-turn callback at a time, so that microtasks run in between, as they do between immediates. */
@@ -244,12 +245,6 @@ export class ProcessClock implements Clock {
     const run = this.#turn.shift();
     if (run === undefined) return;
     this.enter(run);
-    if (this.#turn.length > 0) this.#setNext();
+    if (this.#turn.length > 0) this.#setTurn(0, true);
   };
-
-  #setNext(): void {
-    if (this.#isTurnSet) return;
-    this.#isTurnSet = true;
-    this.#global.after(0, this.#runTurn);
-  }
 }

@@ -26,7 +26,7 @@ import { GapHandler, type GapResult } from "./gap-handler.ts";
 import { CLOSE_TIMEOUT_MS, HEARTBEAT_MS, MAX_BUFFERED } from "./limits.ts";
 import type { LogMessage } from "./log-reader.ts";
 import { checkServerList, type ServerList } from "./server-list.ts";
-import { SocketSweeper } from "./sockets.ts";
+import { sweepSocket } from "./sockets.ts";
 import {
   checkVersion,
   findStream,
@@ -81,7 +81,6 @@ export class JetstreamConnection {
   readonly #client: NatsConnection;
   readonly #settings: ConnectionSettings;
   readonly #handlers: ConnectionHandlers;
-  readonly #sweeper: SocketSweeper;
   readonly #ended: Promise<void>;
   readonly #stopFollowing: () => void;
   readonly #gaps = new GapHandler();
@@ -100,7 +99,6 @@ export class JetstreamConnection {
     this.#client = client;
     this.#settings = settings;
     this.#handlers = handlers;
-    this.#sweeper = new SocketSweeper(client);
     this.#lastMessageMs = listenedNow(settings.clock);
     this.#stopFollowing = followStatuses(client, (event) => {
       const forbidden = event.kind === "refused" ? readPermission(event.words) : undefined;
@@ -290,7 +288,7 @@ export class JetstreamConnection {
     this.#hasEnded = true;
     this.#cancelWatch();
     this.#stopFollowing();
-    this.#sweeper.onClose();
+    sweepSocket(this.#client);
     this.#handlers.onEnd(reason);
   }
 

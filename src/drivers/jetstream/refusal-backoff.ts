@@ -27,9 +27,7 @@ export class RefusalBackoff {
     this.#rounds += 1;
     // Wait at least half the backoff, because a delay near 0 would waste a round.
     this.#cancel = this.#clock.after(backoffMs * (0.5 + fraction(this.#random) / 2), () => {
-      const replies = this.#waiting;
-      this.#waiting = [];
-      for (const each of replies) each();
+      for (const each of this.#waiting.splice(0)) each();
     });
   }
 

@@ -8,7 +8,7 @@ import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import { connectTo, type GreetedServer } from "./connect.ts";
 import { isDisabled, refusalOf, STREAM_NOT_FOUND } from "./errors.ts";
 import { GREETING_WAIT_MS, STREAM_PROBE_MS } from "./limits.ts";
-import { SocketSweeper } from "./sockets.ts";
+import { sweepSocket } from "./sockets.ts";
 import type { StreamSpec } from "./stream.ts";
 import { repliesTo } from "./stream-probe.ts";
 import { withTimeout } from "./timeouts.ts";
@@ -98,7 +98,7 @@ async function relationOf(
     return isDisabled(refusalOf(error)) ? "harmless" : "silent";
   } finally {
     void other.close();
-    new SocketSweeper(other).onClose();
+    sweepSocket(other);
   }
 }
 

@@ -1,10 +1,20 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
+import { TimeoutError } from "../../kernel/errors/errors.ts";
+import { quote } from "../../kernel/errors/quote.ts";
 import { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { JobState, JobStats } from "../../kernel/telemetry/job-stats.ts";
+import { monotonicNow } from "../../kernel/time/clock.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import type { NodeParts } from "../../node/assemble-node.ts";
-import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/waiting/wait-options.ts";
+import { MIN_TIMEOUT_TTLS } from "../../node/strict/scope-strict-names.ts";
+import type { WaitingOptions } from "../../runtime/types.ts";
+import {
+  checkFunction,
+  checkMethodOptions,
+  keysOf,
+  toWaitOptions,
+} from "../../runtime/waiting/wait-options.ts";
 import { FamilyHost } from "./family/family-host.ts";
 import { JobSlots } from "./family/job-slots.ts";
 import { familySettingsOf } from "./family/options.ts";
@@ -13,8 +23,11 @@ import { SingletonDirectory } from "./job-directory.ts";
 import { jobSettingsOf } from "./job-settings.ts";
 import { Candidate, type CandidateContext } from "./singleton.ts";
 import { checkSameStrictness } from "./singleton-group.ts";
-import { untilRunning } from "./singleton-ready.ts";
 import type { Singleton, SingletonOptions, SingletonRole, Started } from "./types.ts";
+
+const READY_KEYS = keysOf<WaitingOptions>({ timeoutMs: true, signal: true });
+/** No event says that the holder's node is no longer suspect. */
+const RECHECK_MS = 1_000;
 
 const OPTION_KEYS = keysOf<SingletonOptions>({ strict: true, replace: true, abandonStartMs: true });
 /** A deploy may move thousands of jobs. Each kind of change is logged this many times a minute. */
@@ -57,10 +70,7 @@ export class Singletons {
           this.#lastTurn = this.#lastTurn.then(() => core.runQueue.runOrWait(() => {}));
         return this.#lastTurn;
       },
-      untilRunning: (name, strict, options) => {
-        const runsHere = (): boolean => this.#candidatesOf(name).some(({ takesCalls }) => takesCalls);
-        return untilRunning(parts, directory, { name, strict, runsHere }, options);
-      },
+      untilRunning: (name, strict, options) => this.#untilRunning(name, strict, options),
     };
   }
 
@@ -144,6 +154,31 @@ export class Singletons {
       for (const { state } of candidates.keys()) if (state !== undefined) counts[state] += 1;
     }
     return stats;
+  }
+
+  /** Implements `Singleton.ready`. */
+  async #untilRunning(name: string, strict: boolean, options: WaitingOptions | undefined): Promise<void> {
+    const { core, leases } = this.#parts;
+    const { directory } = this.#context;
+    checkMethodOptions(options, "ready", READY_KEYS);
+    const leaseMs = strict ? MIN_TIMEOUT_TTLS.withWait * (leases?.settings.ttlMs ?? 0) : 0;
+    const { signal, timeoutMs } = toWaitOptions("ready", options, Math.max(core.limits.registerMs, leaseMs));
+    const endsAtMs = monotonicNow(core.clock) + timeoutMs;
+    for (;;) {
+      signal?.throwIfAborted();
+      core.checkOpen();
+      // The group lists an instance that has been replaced as running, while it finishes its messages.
+      if (this.#candidatesOf(name).some(({ takesCalls }) => takesCalls)) return;
+      let hint = "";
+      for (const { meta, node: id } of directory.candidatesOf(name)) {
+        if (meta.runs && meta.available !== false && id !== core.self && !core.machine.isSuspect(id)) return;
+        if (typeof meta.failed === "string") hint = ` It failed on ${id}: ${meta.failed}`;
+      }
+      const leftMs = endsAtMs - monotonicNow(core.clock);
+      if (leftMs <= 0)
+        throw new TimeoutError(`Waiting for the singleton ${quote(name)}`, timeoutMs, [], hint);
+      await directory.untilChange(name, Math.min(RECHECK_MS, Math.ceil(leftMs)), signal, () => endsAtMs);
+    }
   }
 
   #forget(host: AnyFamily, family: string): void {

@@ -151,11 +151,6 @@ export class MemoryConnection implements BusConnection {
     this.#dispatch(() => this.#options.onStatus({ kind: "advisory", clientName }));
   }
 
-  drop(): void {
-    this.dropSilently();
-    this.noticeDrop();
-  }
-
   /** Drops the connection without notifying the node. Its publishes still succeed, but are lost. */
   dropSilently(): void {
     if (!this.isUp) return;

@@ -4,8 +4,9 @@ import type { Stage } from "./stage.ts";
 import type { Operation, Row } from "./suite.ts";
 
 /** All times are processor time. */
-const WARM_UP_MS = 150;
-const ROUND_MS = 50;
+const ROUND_MS = 40;
+/** Code that V8 has not compiled yet can be ten times as slow, so a warm-up goes on while each round gains this much. */
+const WARM_UP = { gain: 1.2, longestMs: 1_280 } as const;
 /** Operations run in batches of about this length, and the churn runs between them. */
 const BATCH_MS = 2;
 const ROUNDS = 5;
@@ -26,11 +27,15 @@ export interface Measured {
 export async function measure(stage: Stage, row: Row, isQuick: boolean): Promise<Measured> {
   const ours = roundsOf(stage, row.ours, `"${row.name}"`, true);
   const baseline = roundsOf(stage, row.baseline, `The baseline of "${row.name}"`, !row.isBaselineQuiet);
-  const round = async (ms: number) => ({ ours: await ours(ms), baseline: await baseline(ms) });
-  const first = await round(isQuick ? 0 : WARM_UP_MS);
-  const count = first.ours > 1_000 * SLOW.ms ? SLOW.rounds : ROUNDS;
-  const rounds = isQuick ? [first] : [];
-  while (!isQuick && rounds.length < count) rounds.push(await round(ROUND_MS));
+  let count = 1;
+  if (!isQuick) {
+    count = isSlow(await warmUp(ours)) ? SLOW.rounds : ROUNDS;
+    await warmUp(baseline);
+  }
+  const durationMs = isQuick ? 0 : ROUND_MS;
+  const rounds: { readonly ours: number; readonly baseline: number }[] = [];
+  while (rounds.length < count)
+    rounds.push({ ours: await ours(durationMs), baseline: await baseline(durationMs) });
   return {
     name: row.name,
     beside: row.beside,
@@ -38,6 +43,20 @@ export async function measure(stage: Stage, row: Row, isQuick: boolean): Promise
     baseline: summarize(rounds.map((each) => each.baseline)).median,
     ratio: summarize(rounds.map((each) => each.ours / each.baseline)),
   };
+}
+
+/** Runs ever longer rounds until the cost no longer falls, and returns that of the last one. */
+async function warmUp(run: (durationMs: number) => Promise<number>): Promise<number> {
+  let former = Number.POSITIVE_INFINITY;
+  for (let durationMs = ROUND_MS; ; durationMs *= 2) {
+    const cost = await run(durationMs);
+    if (isSlow(cost) || cost * WARM_UP.gain > former || durationMs >= WARM_UP.longestMs) return cost;
+    former = cost;
+  }
+}
+
+function isSlow(microseconds: number): boolean {
+  return microseconds > 1_000 * SLOW.ms;
 }
 
 /** Returns a function that repeats the operation for a time, and returns the µs of one. */

@@ -14,6 +14,10 @@ import { measureStalls } from "./timeouts.ts";
  *
  * This call does not connect. If the servers are unreachable or unsuitable, the node logs a warning and retries forever.
  *
+ * Every node reads all nodes' requests, including each idle node's three renewals per `ttlMs`. A request carries up to 256 names with
+ * their metadata, and must fit in `max_payload`. A node that reconnects gives up its names if the entries that it missed are gone.
+ * After damage to the stream, new tokens exceed lost ones that no running node knows if the nodes' clocks differ by less than `ttlMs`.
+ *
  * @throws InvalidArgumentError if an option is invalid. The message names the option and never contains a password.
  */
 export function jetstreamLeases(options: JetstreamLeasesOptions = {}): LeaseStore {

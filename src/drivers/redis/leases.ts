@@ -9,8 +9,15 @@ import { RedisLeaseStore } from "./leases/store.ts";
  *
  * This call does not connect. If a server is unreachable or unsuitable, the node logs a warning and retries forever.
  *
+ * Renewals cost each server three requests per node and `ttlMs`, however many names the node holds. A new namespace starts only when
+ * all servers answer, and without a guard period if they have run for `ttlMs`. An empty server waits for the longest `ttlMs` among
+ * the nodes that have asked it: if that was a mistake, stop those nodes, and restart the server.
+ *
+ * While DNS is down, a name's last address is used only if the same Redis process answers there. A server gets the password before
+ * it can be identified, so use `rediss://` if another server can get that address.
+ *
  * @param servers an odd number of URLs, 1 to 7, as `redis://user:password@host:port/database`, or `rediss://` for TLS. Every node
- * must list them in the same order.
+ * must list them in the same order. To choose the IP version, append `?family=4` or `?family=6`.
  * @throws InvalidArgumentError if a server or an option is invalid. The message names it and never contains a password.
  * @example
  * ```ts

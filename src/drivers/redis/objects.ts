@@ -13,6 +13,9 @@ import { RedisObjectStore } from "./objects/store.ts";
  * It refuses a server without `appendonly yes`. Redis replicates asynchronously, so a failover can lose acknowledged saves.
  * `docs/redis.md` lists the server requirements.
  *
+ * Prefer `namespace` to a client's `keyPrefix`, which `ioredis` applies to objects only since 5.9. A listing fails if Redis fails
+ * over meanwhile. While the hash slot of a type moves in a Redis Cluster, saves that change an alarm wait.
+ *
  * @param server a URL, `redis://user:password@host:port/database`, or `rediss://` for TLS. For Sentinel or Redis Cluster, pass a
  * `Redis` or `Cluster` client of `ioredis`, which you close yourself. The store opens its own connections with its settings
  * @throws InvalidArgumentError that describes the problem without showing any password

@@ -7,7 +7,7 @@ import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.
 import { PostgresServer } from "../../support/servers/postgres-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
-const PAGE = readFileSync("docs/strict-names.md", "utf8");
+const PAGE = readFileSync("docs/locks.md", "utf8");
 /** What a loaded machine may add to a documented time. Simulations check the bound itself. */
 const SLACK_MS = 5_000;
 
@@ -137,4 +137,14 @@ test.concurrent.for([
   const holder = await row.startHolder();
   for (const server of row.redis) await cause(server);
   await holder.says("LeaseLostError");
+});
+
+test("the fencing SQL changes no row for a former holder", async () => {
+  const [create = "", insert = ""] = /```sql\n(.*?)```/s.exec(PAGE)?.[1]?.split("\n\n") ?? [];
+  await using postgres = await PostgresServer.start();
+  await postgres.ask(create);
+  const changed = [];
+  for (const token of [7n, 7n, 2n ** 53n - 1n, 7n])
+    changed.push(await postgres.ask(insert.replace(";", " RETURNING name"), ["billing", String(token)]));
+  expect(changed.map((rows) => rows.length)).toEqual([1, 1, 1, 0]);
 });

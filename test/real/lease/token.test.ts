@@ -5,7 +5,7 @@ import { MAX_TOKEN } from "../../../src/lease/limits.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 
 test("the documented Redis fencing script rejects lower tokens without writing", async () => {
-  const doc = readFileSync(new URL("../../../docs/guarantees.md", import.meta.url), "utf8");
+  const doc = readFileSync(new URL("../../../docs/locks.md", import.meta.url), "utf8");
   const script = /```lua\n([\s\S]*?)```/.exec(doc)?.[1] ?? "";
   const server = await RedisServer.start();
   onTestFinished(() => server[Symbol.asyncDispose]());

@@ -21,6 +21,9 @@ export interface RedisLeasesOptions {
   /**
    * How far a server's wall clock may jump ahead unnoticed during one `ttlMs`: a whole number of milliseconds, less than about
    * half of `ttlMs`. Redis expires sessions by its wall clock. Default 250.
+   *
+   * A holder treats its lease as this much shorter. A longer jump usually causes a guard period, but a forward jump under half of
+   * `ttlMs` goes unnoticed.
    */
   readonly serverStepMs?: number | undefined;
   /**

@@ -81,7 +81,7 @@ export const TABLES: Readonly<Record<string, Table>> = {
         { benchmark: "death", reference: ERLANG_GLOBAL },
       ],
       beside(
-        "remove the 1,000 names of a killed node with [`advisories`](nats.md#nats) and `disconnectGraceMs: 0`, ms",
+        "remove the 1,000 names of a killed node with [`advisories`](nats.md#noticing-a-killed-node) and `disconnectGraceMs: 0`, ms",
         "death",
         ERLANG_GLOBAL,
       ),

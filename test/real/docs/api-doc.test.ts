@@ -36,7 +36,7 @@ const REFERENCE_PAGES = [
   "presence.md",
   "monitors.md",
   "clashes.md",
-  "strict-names.md",
+  "locks.md",
   "streams.md",
   "stopping.md",
   "typed-names.md",
@@ -154,7 +154,7 @@ describe("the API reference", () => {
   });
 
   test("the API reference covers every method, option and statistic of the lease API", () => {
-    const strictNames = page("strict-names.md");
+    const strictNames = page("locks.md");
     const documented = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
     expect(documented.filter((name) => !isDocumented(name, strictNames))).toEqual([]);
     expect(Object.keys(HOLDER).filter((name) => !isField(name, strictNames))).toEqual([]);

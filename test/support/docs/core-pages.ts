@@ -8,7 +8,7 @@ export const CORE_PAGES = [
   "presence",
   "monitors",
   "clashes",
-  "strict-names",
+  "locks",
   "streams",
 ].map((name) => `docs/${name}.md`);
 

@@ -13,6 +13,8 @@ export interface NodeView {
 /**
  * An event for a watcher of nodes. `suspect` is followed by `up` if the node responds, or by `down`. `gap` says that messages
  * from the node may have been lost. A `resync` replaces unread events, so it counts as a `gap` too.
+ * A `gap` comes before any later message of that node is handled. It comes again once that node knows this one's groups and
+ * subscriptions again, because its broadcasts skip this node until then.
  */
 export type NodeEvent =
   | { readonly kind: "state" | "resync"; readonly nodes: readonly NodeView[] }

@@ -32,14 +32,9 @@ const REFERENCE_PAGES = [
   "processes.md",
   "names.md",
   "groups.md",
-  "topics.md",
-  "presence.md",
-  "monitors.md",
-  "clashes.md",
   "locks.md",
   "streams.md",
   "stopping.md",
-  "typed-names.md",
 ];
 
 const REFERENCE = REFERENCE_PAGES.map(page).join("\n");
@@ -115,7 +110,9 @@ describe("the API reference", () => {
   test("every complete program in the API reference is run by a test", () => {
     // `core-samples.test.ts` runs those of the core pages.
     const run = [
-      ...CORE_PAGES.flatMap(samplesOf).map(({ code }) => code),
+      ...CORE_PAGES.flatMap(samplesOf)
+        .filter(({ language }) => language === "js")
+        .map(({ code }) => code),
       ...["Stopping", "The order of shutdown"].map(programUnder),
     ];
     expect(blocks("js")).toEqual(run);

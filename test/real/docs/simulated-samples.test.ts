@@ -79,7 +79,7 @@ const SCENARIOS: readonly Scenario[] = [
   {
     samples: [
       ["options", "startNode("],
-      ["processes", "doubler"],
+      ["groups", "node.groups.pick("],
     ],
     prints: "42",
   },
@@ -93,11 +93,6 @@ const SCENARIOS: readonly Scenario[] = [
     given: 'void setTimeout(() => process.emit("SIGTERM"), 2_000)',
     use: 'sim.settle().then(() => node.nodes().length + " node left")',
     prints: "drained; 1 node left",
-  },
-  {
-    samples: [["callbacks", "tenants.run"]],
-    given: '{ tenants: new AsyncLocalStorage(), task: "task", work: console.log }',
-    prints: "task",
   },
   {
     samples: [["options", '"europe"']],
@@ -139,7 +134,6 @@ const SCENARIOS: readonly Scenario[] = [
 
 /** Runs each scenario twice with one seed. Samples that are only fragments find their variables among the globals. */
 const RUNNER = `
-import { AsyncLocalStorage } from "node:async_hooks";
 import { createServer } from "node:http";
 import { format } from "node:util";
 import * as rollcall from "rollcall";

@@ -1,14 +1,14 @@
 import { grouped, written } from "../results/report.ts";
 
 /** What is measured for one item, and its heading. */
-export const COSTS = [
+const COSTS = [
   ["addUs", "adding, µs"],
   ["useUs", "using, µs"],
   ["removeUs", "removing, µs"],
   ["bytes", "memory, bytes"],
 ] as const;
 
-export type Cost = (typeof COSTS)[number][0];
+type Cost = (typeof COSTS)[number][0];
 
 /** What one item costs among `size` of them. */
 export type Point = Readonly<Record<Cost | "size", number>>;

@@ -1,26 +1,19 @@
 // `npm run bench:growth`: what one item costs among few and among many. See docs/internals/benchmarks.md.
 import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import { dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
 import { rollcallVersion } from "../results/machine-facts.ts";
-import { replaceWritten } from "../results/report.ts";
 import { buildWorkers } from "../runner/build.ts";
 import { TIMEOUT_MS } from "./load/pair.ts";
 import { HEADING, measureRow, selectScenarios } from "./load/table.ts";
-import { drawPlot } from "./plot.ts";
 import { type Curve, writeTable } from "./report.ts";
 import type { GrowthOptions } from "./worker.ts";
-
-const PLOT = "growth.svg";
 
 const USAGE = `npm run bench:growth -- [options]
 
   --load NAMES      fills limits and backlogs instead: all, limits, backlogs, or names such as monitors,clashes
   --to-limit WHAT   only names, members, groups or subscribers, and up to a million
-  --quick           few items: to see that it runs, not for figures
-  --docs FILE       puts the table into a Markdown file besides, and the plot beside it as ${PLOT}`;
+  --quick           few items: to see that it runs, not for figures`;
 
 /** A garbage collection must neither go on into the time of the next step, nor shrink the heap by unused code. */
 const NODE_OPTIONS = [
@@ -37,7 +30,6 @@ try {
   const {
     help,
     quick = false,
-    docs,
     load,
     "to-limit": toLimit,
   } = parseArgs({
@@ -45,13 +37,12 @@ try {
       help: { type: "boolean", short: "h" },
       quick: { type: "boolean" },
       load: { type: "string" },
-      docs: { type: "string" },
       "to-limit": { type: "string" },
     },
   }).values;
   if (help) console.log(USAGE);
-  else if (load !== undefined) await measureLoad(load, quick, docs);
-  else publish(await measure({ quick, toLimit }), docs);
+  else if (load !== undefined) await measureLoad(load, quick);
+  else print(await measure({ quick, toLimit }));
 } catch (error) {
   process.exitCode = 1;
   console.error(error instanceof Error ? error.message : error);
@@ -62,25 +53,18 @@ async function measure(options: GrowthOptions): Promise<readonly Curve[]> {
   return await runWorker(build.growthWorker, options);
 }
 
-async function measureLoad(names: string, quick: boolean, docs: string | undefined): Promise<void> {
+async function measureLoad(names: string, quick: boolean): Promise<void> {
   const scenarios = selectScenarios(names);
   using build = buildWorkers();
-  let table = `Processor time, ${measuredOn()}.\n\n${HEADING}`;
-  console.log(table);
+  console.log(`Processor time, ${measuredOn()}.\n\n${HEADING}`);
   for (const scenario of scenarios) {
     const { row, isOk } = await measureRow(scenario, quick, (options) =>
       runWorker(build.loadWorker, options, TIMEOUT_MS),
     );
     interruption.signal.throwIfAborted();
     console.log(row);
-    table += `\n${row}`;
     if (!isOk) process.exitCode = 1;
   }
-  if (docs !== undefined)
-    writeFileSync(
-      docs,
-      replaceWritten(readFileSync(docs, "utf8"), "bench:growth -- --load all --docs", table),
-    );
 }
 
 async function runWorker<T>(program: string, options: object, timeout = 0): Promise<T> {
@@ -98,12 +82,7 @@ function measuredOn(): string {
   return `measured on ${new Date().toISOString().slice(0, 10)} with Rollcall ${rollcallVersion()}: ${machine}`;
 }
 
-function publish(curves: readonly Curve[], docs: string | undefined): void {
+function print(curves: readonly Curve[]): void {
   if (curves.length === 0) throw new Error(`--to-limit names nothing that is measured.\n\n${USAGE}`);
-  const table = `Processor time and memory per item, ${measuredOn()}.\n\n${writeTable(curves)}`;
-  console.log(table);
-  if (docs === undefined) return;
-  const text = `![Cost per item against the number of items](${PLOT})\n\n${table}`;
-  writeFileSync(docs, replaceWritten(readFileSync(docs, "utf8"), "bench:growth -- --docs", text));
-  writeFileSync(join(dirname(docs), PLOT), drawPlot(curves));
+  console.log(`Processor time and memory per item, ${measuredOn()}.\n\n${writeTable(curves)}`);
 }

@@ -1,13 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
-import { BENCHMARKS } from "../benchmarks.ts";
 import type { Outcome, Row } from "../runner/contest-run.ts";
 import { BEST_RIVAL, type Line, REFERENCE_LABELS, type Source, TABLES, type Table } from "./labels.ts";
-import { type BenchReport, replaceFigures, replaceWritten, writeRatio, written } from "./report.ts";
+import { type BenchReport, writeRatio, written } from "./report.ts";
 import { ratioOf } from "./statistics.ts";
 
-export const PAGES = { users: "docs/benchmarks.md", internal: "docs/internals/benchmarks.md" };
+export const PAGE = "docs/benchmarks.md";
 
-const COMMAND = "bench -- --docs";
 const NOT_MEASURED = "–";
 
 interface Figure {
@@ -17,26 +15,29 @@ interface Figure {
 }
 
 /**
- * Writes one run into both benchmark pages. The report may be the parsed file of `--json-file`. A table of the users' page
- * names one run, so it changes only if this run has all its benchmarks.
+ * Writes one run into the page. The report may be the parsed file of `--json-file`. A table names one run, so it changes only
+ * if this run has all its benchmarks.
  *
- * @throws Error if a page lacks a marker. Neither page is changed then.
+ * @throws Error if the page lacks a marker. The page is not changed then.
  */
-export function writePages(report: BenchReport, pages = PAGES): void {
-  const internal = replaceFigures(
-    readFileSync(pages.internal, "utf8"),
-    report,
-    BENCHMARKS.map(({ name }) => name),
-  );
-  let users = readFileSync(pages.users, "utf8");
+export function writePages(report: BenchReport, path = PAGE): void {
+  let page = readFileSync(path, "utf8");
   for (const [name, table] of Object.entries(TABLES)) {
     if (!benchmarksOf(table).every((benchmark) => report.rows.some((row) => row.name === benchmark)))
       continue;
-    const text = `${writeTable(table, report.rows)}\n\n${writeCaption(table, report)}`;
-    users = replaceWritten(users, COMMAND, text, name);
+    page = replaceTable(page, name, `${writeTable(table, report.rows)}\n\n${writeCaption(table, report)}`);
   }
-  writeFileSync(pages.internal, internal);
-  writeFileSync(pages.users, users);
+  writeFileSync(path, page);
+}
+
+/** Replaces what stands between the two lines that mark a table. */
+function replaceTable(page: string, name: string, text: string): string {
+  const first = `<!-- Written by \`npm run bench -- --docs\`: ${name}. -->`;
+  const last = "<!-- End of what it writes. -->";
+  const begin = page.indexOf(first);
+  const end = page.indexOf(last, begin);
+  if (begin < 0 || end < 0) throw new Error(`the page needs these two lines: ${first} and ${last}`);
+  return `${page.slice(0, begin)}${first}\n\n${text}\n\n${page.slice(end)}`;
 }
 
 export function benchmarksOf({ lines }: Table): readonly string[] {

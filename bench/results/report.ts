@@ -27,9 +27,6 @@ const SIGNIFICANT_DIGITS = 2;
 
 const HEADINGS = ["", "figure", "ratio"] as const;
 
-/** Matches before each text of `describeRun`. */
-const RUN_START = /^(?=One round each|Medians of )/m;
-
 type Cells = readonly string[];
 
 /** As Markdown: the figures, and what was done for each. */
@@ -56,50 +53,6 @@ function describeRun({ startedAt, machine, quick, rows }: BenchReport): string {
     `${rounds} each, measured on ${startedAt.slice(0, 10)} with Rollcall ${rollcall}: ${cores} cores (${processor}), ${system}, Node.js ${node}, nats-server ${natsServer}${peer}. Load average at the start: ${loadAverage.join(", ")}.`,
     ...(quick ? ["", "**A quick run:** it shows that the bench works, and judges nothing."] : []),
   ].join("\n");
-}
-
-/**
- * Adds a run's table to a page, and removes its rows from the tables of earlier runs. So each row stands below the facts of
- * the run that measured it.
- *
- * @param names of all benchmarks that still exist
- * @throws Error if the page has no place for figures
- */
-export function replaceFigures(page: string, report: BenchReport, names: readonly string[]): string {
-  const command = "bench -- --docs";
-  const kept = names.filter((name) => !report.rows.some((row) => row.name === name));
-  const earlier = page
-    .slice(...findWritten(page, command))
-    .split(RUN_START)
-    .flatMap((run) => keepRows(run, kept));
-  return replaceWritten(page, command, [...earlier, writeFigures(report)].join("\n\n"));
-}
-
-/** A written run with only the rows of these benchmarks, or nothing if it has none of them. */
-function keepRows(run: string, names: readonly string[]): readonly string[] {
-  const [facts, table = ""] = run.trim().split("\n\n");
-  const [head, ...rows] = table.split(/\n(?=\| \*\*)/);
-  const kept = rows.filter((row) => names.some((name) => row.startsWith(`| **${name}**`)));
-  return kept.length === 0 ? [] : [[facts, "", head, ...kept].join("\n")];
-}
-
-/**
- * Replaces what stands between the two lines that mark the part of an npm script in a page.
- *
- * @param part tells apart several parts of one command
- */
-export function replaceWritten(page: string, command: string, text: string, part?: string): string {
-  const [begin, end] = findWritten(page, command, part);
-  return `${page.slice(0, begin)}\n\n${text}\n\n${page.slice(end)}`;
-}
-
-function findWritten(page: string, command: string, part?: string): readonly [begin: number, end: number] {
-  const first = `<!-- Written by \`npm run ${command}\`${part === undefined ? "" : `: ${part}`}. -->`;
-  const last = "<!-- End of what it writes. -->";
-  const begin = page.indexOf(first);
-  const end = page.indexOf(last, begin);
-  if (begin < 0 || end < 0) throw new Error(`the page needs these two lines: ${first} and ${last}`);
-  return [begin + first.length, end];
 }
 
 function tableOf(lines: readonly Cells[]): readonly string[] {

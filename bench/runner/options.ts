@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
 import { BENCHMARKS } from "../benchmarks.ts";
 import type { Benchmark } from "../contest.ts";
-import { PAGES } from "../results/pages.ts";
+import { PAGE } from "../results/pages.ts";
 
 const DEFAULT_PASSES = 4;
 
@@ -13,7 +13,7 @@ export const USAGE = `npm run bench -- [options]
   --items N          items in a round, such as the clients of channel-recovery (default: what each benchmark says)
   --json             writes JSON to standard output, and the table to standard error
   --json-file FILE   writes JSON to a file besides
-  --docs             also replaces the measured rows in ${PAGES.users} and ${PAGES.internal}
+  --docs             also replaces the tables in ${PAGE} whose benchmarks have all run
   --against COMMIT   runs Rollcall in turns with that commit's library, and says which rows differ by more than the noise
   --passes N         with --against: how often each row is measured in new processes (default: ${DEFAULT_PASSES})
   --profile FOLDER   runs Rollcall alone, and writes a CPU profile of each of its processes`;

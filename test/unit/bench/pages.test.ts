@@ -6,7 +6,7 @@ import { HAS_ERLANG } from "../../../bench/baselines/erlang.ts";
 import { benchmarkNamed } from "../../../bench/benchmarks.ts";
 import { P99 } from "../../../bench/measuring/latency.ts";
 import { BEST_RIVAL, REFERENCE_LABELS, TABLES } from "../../../bench/results/labels.ts";
-import { benchmarksOf, PAGES, writePages } from "../../../bench/results/pages.ts";
+import { benchmarksOf, PAGE, writePages } from "../../../bench/results/pages.ts";
 import type { BenchReport } from "../../../bench/results/report.ts";
 import { summarize } from "../../../bench/results/statistics.ts";
 
@@ -39,20 +39,18 @@ function reportOf(name: string, ours: number, references: Record<string, number>
   return JSON.parse(JSON.stringify({ startedAt: "2001-02-03T04:05:06Z", machine, rows, failures: [] }));
 }
 
-function copyPages(): typeof PAGES {
+function copyPage(): string {
   const folder = mkdtempSync(join(tmpdir(), "rollcall-pages-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
-  const pages = { users: join(folder, "users.md"), internal: join(folder, "internal.md") };
-  copyFileSync(PAGES.users, pages.users);
-  copyFileSync(PAGES.internal, pages.internal);
-  return pages;
+  const path = join(folder, "benchmarks.md");
+  copyFileSync(PAGE, path);
+  return path;
 }
 
-function pagesOf(report: BenchReport): readonly [users: string, internal: string] {
-  const pages = copyPages();
-  writePages(report, pages);
-  const read = (path: string): string => readFileSync(path, "utf8").replace(/ +/g, " ");
-  return [read(pages.users), read(pages.internal)];
+function pageOf(report: BenchReport): string {
+  const path = copyPage();
+  writePages(report, path);
+  return readFileSync(path, "utf8");
 }
 
 test("every label refers to an existing benchmark and reference", () => {
@@ -69,16 +67,11 @@ test("every label refers to an existing benchmark and reference", () => {
   );
 });
 
-test("both pages get the same date, version, machine and ratios", () => {
-  const [users, internal] = pagesOf(reportOf("call", 100, { "plain request": 400 }));
-  expect(users).toContain("|\n\nRollcall 1.2.3, 2001-02-03, 64 cores (Z80), Node.js v99.\n");
-  expect(internal).toContain(
-    "Medians of 3 rounds each, measured on 2001-02-03 with Rollcall 1.2.3: 64 cores",
-  );
-  for (const page of [users, internal]) {
-    expect(page).toContain("request | 400 | 0.25 ");
-    expect(page).toContain("request | 500 | 0.40 |");
-  }
+test("a table gets the date, version, machine and ratios of its run", () => {
+  const page = pageOf(reportOf("call", 100, { "plain request": 400 }));
+  expect(page).toContain("|\n\nRollcall 1.2.3, 2001-02-03, 64 cores (Z80), Node.js v99.\n");
+  expect(page).toContain("request | 400 | 0.25 ");
+  expect(page).toContain("request | 500 | 0.40 |");
 });
 
 test.each([
@@ -89,15 +82,15 @@ test.each([
   ["the best rival is named", "socket-io-all", { best: 200, next: 100 }, "300 | best | 200 | 1.5"],
   ["a missing reference has no figure", "register", {}, "register a name, median µs | 300 | – | –"],
 ])("on the users' page, %s", (_, name, references, cells) => {
-  expect(pagesOf(reportOf(name, 300, references))[0]).toContain(`| ${cells} |`);
+  expect(pageOf(reportOf(name, 300, references))).toContain(`| ${cells} |`);
 });
 
 test("a partial run replaces only the tables that it has in full", () => {
-  const pages = copyPages();
+  const path = copyPage();
   // The table beside the plain client also shows `crowd`, which this run has.
-  writePages(reportOf("register", 1, {}), pages);
+  writePages(reportOf("register", 1, {}), path);
   const erlangTable = /: erlang\. -->[^<]*/;
-  const [before, after] = [readFileSync(PAGES.users, "utf8"), readFileSync(pages.users, "utf8")];
+  const [before, after] = [readFileSync(PAGE, "utf8"), readFileSync(path, "utf8")];
   expect(erlangTable.exec(after)?.[0]).toContain(
     "Rollcall 1.2.3, 2001-02-03, 64 cores (Z80), Node.js v99, Erlang/OTP 77.",
   );
@@ -105,13 +98,13 @@ test("a partial run replaces only the tables that it has in full", () => {
 });
 
 test("the users' page has a place for each table", () => {
-  const markers = readFileSync(PAGES.users, "utf8").match(/(?<=--docs`: )\w+/g);
+  const markers = readFileSync(PAGE, "utf8").match(/(?<=--docs`: )\w+/g);
   expect(markers).toStrictEqual(Object.keys(TABLES));
 });
 
-test("a missing marker in one page leaves the other unchanged", () => {
-  const pages = copyPages();
-  writeFileSync(pages.users, "no markers");
-  expect(() => writePages(reportOf("call", 1, {}), pages)).toThrow("needs these two lines");
-  expect(readFileSync(pages.internal, "utf8")).toBe(readFileSync(PAGES.internal, "utf8"));
+test("a page without a table's marker is refused, and stays unchanged", () => {
+  const path = copyPage();
+  writeFileSync(path, "no markers");
+  expect(() => writePages(reportOf("call", 1, {}), path)).toThrow("needs these two lines");
+  expect(readFileSync(path, "utf8")).toBe("no markers");
 });

@@ -1,11 +1,5 @@
 import { describe, expect, test } from "vitest";
-import {
-  type BenchReport,
-  replaceFigures,
-  writeRatio,
-  writeReport,
-  written,
-} from "../../../bench/results/report.ts";
+import { type BenchReport, writeRatio, writeReport, written } from "../../../bench/results/report.ts";
 import type { Outcome, Row } from "../../../bench/runner/contest-run.ts";
 
 const outcome: Outcome = {
@@ -78,37 +72,6 @@ describe("the benchmark report", () => {
     expect(report).toContain("Erlang/OTP 25");
     expect(report).not.toContain("left out");
   });
-
-  test("new benchmark figures replace only the marked section of a docs page", () => {
-    const begin = "<!-- Written by `npm run bench -- --docs`. -->";
-    const end = "<!-- End of what it writes. -->";
-    const page = `above\n\n${begin}\n\nold\n\n${end}\n\nbelow\n`;
-    const report = bench([row], false);
-    const replaced = replaceFigures(page, report, ["joins"]);
-    expect(replaced).toMatch(
-      /^above\n\n<!--.*-->\n\nMedians of 2 rounds[\s\S]*joins a second[\s\S]*<!--.*-->\n\nbelow\n$/,
-    );
-    expect(replaced).not.toContain("old");
-    expect(replaceFigures(replaced, report, ["joins"])).toBe(replaced);
-    expect(() => replaceFigures("above", report, ["joins"])).toThrow("needs these two lines");
-  });
-});
-
-test("each row of a page stays below the run that measured it", () => {
-  let page = "<!-- Written by `npm run bench -- --docs`. -->\n<!-- End of what it writes. -->";
-  const publish = (rollcall: string, measured: string[], existing = ["call", "calls", "joins"]): string => {
-    const report = bench(
-      measured.map((name) => ({ ...row, name })),
-      false,
-    );
-    page = replaceFigures(page, { ...report, machine: { ...report.machine, rollcall } }, existing);
-    return (page.match(/(?<=Rollcall )[\d.]+|(?<=\*\*)\w+(?=\*\*)/g) ?? []).join(" ");
-  };
-  expect(publish("1.0.0", ["call", "calls", "joins"])).toBe("1.0.0 call calls joins");
-  expect(publish("2.0.0", ["calls"])).toBe("1.0.0 call joins 2.0.0 calls");
-  expect(publish("3.0.0", ["joins"])).toBe("1.0.0 call 2.0.0 calls 3.0.0 joins");
-  expect(page.match(/^\| plain publish .* 0\.40 /gm)).toHaveLength(3);
-  expect(publish("4.0.0", ["call"], ["call", "joins"])).toBe("3.0.0 joins 4.0.0 call");
 });
 
 test("a failed benchmark is listed below the other rows", () => {

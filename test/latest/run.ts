@@ -1,13 +1,12 @@
 // Runs each sub-path in a project with the newest packages, plain and minified: `run.ts [ARCHIVE | BUILT_CHECKOUT]`.
 import { deepStrictEqual } from "node:assert";
 import { execFile } from "node:child_process";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import manifest from "../../package.json" with { type: "json" };
 import { TEST_PATH } from "../../scripts/test-needs.ts";
-import { codeOf } from "../support/docs/doc-reader.ts";
 import { freePort } from "../support/network/free-port.ts";
 import { NatsServer } from "../support/servers/nats-server.ts";
 import { PostgresServer } from "../support/servers/postgres-server.ts";
@@ -76,16 +75,15 @@ async function runChecks(title: string, checks: readonly Check[], flags?: readon
   }
 }
 
-/** Runs the last section of the guide with the official MCP SDK, on three nodes. */
+/** Runs the server of `examples/stream-an-answer` with the official MCP SDK, on three nodes. */
 async function checkMcp(responses: "events" | "json"): Promise<void> {
-  let guide = await readFile("docs/guides/stream-an-answer.md", "utf8");
+  await cp("examples/stream-an-answer/sessions.mjs", join(project, "sessions.mjs"));
+  let server = await readFile("examples/stream-an-answer/mcp.mjs", "utf8");
   if (responses === "json")
-    guide = guide
+    server = server
       .replace("sessionIdGenerator:", "enableJsonResponse: true, $&")
-      .replace(", { relatedRequestId: requestId }", "");
-  const { files } = codeOf(guide);
-  for (const name of ["sessions.mjs", "mcp.mjs"])
-    await writeFile(join(project, name), files.find((code) => code.startsWith(`// ${name}`)) ?? "");
+      .replace("relatedRequestId: requestId", "");
+  await writeFile(join(project, "mcp.mjs"), server);
   await using nats = await NatsServer.start();
   const ports = [await freePort(), await freePort(), await freePort()].map(String);
   const words = ["mcp-client.mjs", nats.url, ...ports];

@@ -4,7 +4,11 @@ import { isOriginOf } from "../web/origin.ts";
 import { ServiceError } from "../web/problem.ts";
 import { isSameSecret } from "./secrets.ts";
 
-/** The permission level of a token. `write` includes `read`, and `admin` includes both. */
+/**
+ * The permission level of a token. `write` includes `read`, and `admin` includes both. No token may send to Rollcall's internal
+ * processes or their groups. Only admins see the topics and presence lists of channels, and the rooms of Socket.IO. In a cluster
+ * with channels, the same goes for `/v1/inspect` and the keys of objects that failed to start, because both can show topics.
+ */
 export type AccessScope = "read" | "write" | "admin";
 
 /** A bearer token and its permission. */

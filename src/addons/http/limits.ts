@@ -37,6 +37,7 @@ export interface ServiceLimits {
   readonly holdings: number;
   /**
    * Maximum number of events queued for a session's client. Beyond it, messages are dropped and counted, and calls fail.
+   * The report of a lost name is still queued, but the session ends if this many plus `holdings` events are then unread.
    * Default: 1,000.
    */
   readonly inboxEvents: number;

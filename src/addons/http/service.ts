@@ -62,7 +62,8 @@ const CHECK_CLIENTS_MS = 1_000;
 
 /**
  * Serves a node over HTTP and WebSockets. It listens once the cluster's other servers can forward requests to it, and waits for
- * that at most the node's `limits.registerMs`.
+ * that at most the node's `limits.registerMs`. It neither prints nor logs its token. Only the server that a client connects to
+ * checks the client's token, also if it forwards the request.
  *
  * @throws InvalidArgumentError for invalid options; any error from `listen`, such as for a port that is in use
  * @example

@@ -31,9 +31,9 @@ export type StreamSource<T> =
 export interface StreamOptions {
   /** How long the stream stays without a reader, or `Infinity`. It waits at least 30 s for its first one. Default: 0. */
   readonly lingerMs?: number | undefined;
-  /** How many bytes of its latest items the stream keeps. It always keeps one item. Default: 1 MiB. */
+  /** How many bytes of its latest items the stream keeps. It always keeps one item. Each counts 32 bytes more. Default: 1 MiB. */
   readonly bufferBytes?: number | undefined;
-  /** As for `node.spawn`. Use it to end an endless stream when the node drains. */
+  /** As for `node.spawn`. Use it to end an endless stream when the node drains, also if it starts during the drain. */
   readonly onNotice?: SpawnOptions["onNotice"];
 }
 
@@ -49,6 +49,8 @@ export interface StreamReadOptions {
 export interface Streams {
   /**
    * Starts a stream, which reads its source at once. Each item is copied like a message. The source waits while the buffer is full.
+   * Only a web stream's bytes and the chunks of a Node.js stream outside object mode are cut to fit. Above `limits.streamBytes`,
+   * a stream keeps one item and what its current readers need. A drain waits `limits.callMs` for a closed source's cleanup.
    *
    * @throws InvalidArgumentError
    * @throws LimitExceededError over `limits.processes`
@@ -63,6 +65,7 @@ export interface Streams {
    * @throws NoSuchNameError, NoSuchProcessError in the loop, if there is no such stream, or it has exited
    * @throws NodeDownError in the loop, if the stream's node has left, or stays down
    * @throws InvalidArgumentError, also in the loop if the process is not a stream
+   * @throws BusClosedError in the loop, if this node stops
    */
   read<T = unknown>(
     address: Stream<T> | StreamPid<T> | Address,

@@ -24,7 +24,6 @@ const followed = new Set([
   "docs/tutorial.md",
   "docs/guides/frameworks.md",
   "docs/guides/room-on-several-servers.md",
-  "docs/guides/stream-an-answer.md",
 ]);
 
 beforeAll(async () => {
@@ -86,17 +85,20 @@ async function linkOf(server: OsProcess): Promise<ReturnType<typeof printedLink>
   return printedLink((await ready(server, "npx rollcall demo --shop")).stdout);
 }
 
-const SERVICE_GUIDE = "docs/guides/worker-pool.md";
+async function openExample(name: string): Promise<DocReader> {
+  const reader = await DocReader.open(archive, `examples/${name}/README.md`);
+  await cp(`examples/${name}`, reader.folder, { recursive: true });
+  return reader;
+}
 
-follow(SERVICE_GUIDE, "a service answers, and a pool finishes its jobs", async (reader) => {
+test("examples/worker-pool: a service answers, and a pool finishes its jobs", async () => {
+  await using reader = await openExample("worker-pool");
   await callService(reader);
   await stopWorker(reader);
 });
 
 /** Two copies of the service answer a call, and both get a broadcast. */
 async function callService(reader: DocReader): Promise<void> {
-  await reader.save("service.mjs");
-  await reader.save("client.mjs");
   const port = await freePort();
   // This is what `npm start` runs.
   const { client: page } = await linkOf(reader.shell(`npx rollcall serve --port ${port}`));
@@ -113,8 +115,6 @@ async function callService(reader: DocReader): Promise<void> {
 
 /** All jobs finish although a worker is stopped. */
 async function stopWorker(reader: DocReader): Promise<void> {
-  await reader.save("worker.mjs");
-  await reader.save("submit.mjs");
   const start = () => ready(reader.start("node worker.mjs"), "ready");
   const workers = await Promise.all([start(), start()]);
   const submitted = reader.run("node submit.mjs");
@@ -125,9 +125,8 @@ async function stopWorker(reader: DocReader): Promise<void> {
   expect(begun.sort()).toEqual(Array.from({ length: 10 }, (_, index) => `resizing ${index}.png`));
 }
 
-test("the Python example of the HTTP API calls the guide's service", async () => {
-  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
-  await reader.save("service.mjs");
+test("the Python example of the HTTP API calls the example's service", async () => {
+  await using reader = await openExample("worker-pool");
   const port = await freePort();
   const { token } = await linkOf(reader.shell(`npx rollcall serve --port ${port}`));
   await ready(reader.start("node service.mjs"), "ready");
@@ -154,10 +153,8 @@ process.stdin.on("data", async (line) => {
   console.log(String(line).trim() + ":", JSON.stringify(failures));
 });`;
 
-/** Starts three copies of the guide's service, and its client with a load in place of the single read. */
+/** Starts three copies of the example's service, and its client with a load in place of the single read. */
 async function startUnderLoad(reader: DocReader) {
-  await reader.save("service.mjs");
-  await reader.save("client.mjs");
   const [head] = (await readFile(join(reader.folder, "client.mjs"), "utf8")).split("console.log(");
   await writeFile(join(reader.folder, "load.mjs"), head + LOAD);
   const start = () => ready(reader.start("node service.mjs"), "ready");
@@ -173,8 +170,8 @@ async function startUnderLoad(reader: DocReader) {
   return { busHost, others, start, expectNoFailedRead };
 }
 
-test("the guide's service fails no read when instances are replaced or killed", async () => {
-  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
+test("the example's service fails no read when instances are replaced or killed", async () => {
+  await using reader = await openExample("worker-pool");
   const { busHost, others, start, expectNoFailedRead } = await startUnderLoad(reader);
   const replacements: OsProcess[] = [];
   for (const old of [busHost, ...others]) {
@@ -187,8 +184,8 @@ test("the guide's service fails no read when instances are replaced or killed", 
   await expectNoFailedRead("killed");
 });
 
-test("the guide's service fails no read when the embedded bus host is killed", async () => {
-  await using reader = await DocReader.open(archive, SERVICE_GUIDE);
+test("the example's service fails no read when the embedded bus host is killed", async () => {
+  await using reader = await openExample("worker-pool");
   const { busHost, expectNoFailedRead } = await startUnderLoad(reader);
   await busHost.kill();
   await expectNoFailedRead("killed");
@@ -255,12 +252,12 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
-test("the live page's first screen shows the tutorial's chat and the guide's service", async () => {
+test("the live page's first screen shows the tutorial's chat and the example's service", async () => {
   await using reader = await DocReader.open(archive, "docs/tutorial.md");
   for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
-  const [service = "", client = ""] = codeOf(await readFile(SERVICE_GUIDE, "utf8")).files;
+  const service = await readFile("examples/worker-pool/service.mjs", "utf8");
   await writeFile(join(reader.folder, "service.mjs"), service.replace(/^.*SIGINT.*$/m, ""));
-  await writeFile(join(reader.folder, "client.mjs"), client);
+  await cp("examples/worker-pool/client.mjs", join(reader.folder, "client.mjs"));
   const [chatPort, pagePort] = [await reader.port(3001), await freePort()];
   const busHost = await ready(reader.shell("node service.mjs"), "ready");
   const [{ pageUrl }] = await Promise.all([
@@ -396,40 +393,33 @@ test("the first object of objects.md keeps its state across servers and kills", 
   await add(4);
 });
 
-const CHAIN_GUIDE = "docs/guides/chain-services.md";
-
-follow(
-  CHAIN_GUIDE,
-  "the chain passes on logins and errors, and survives a database restart",
-  async (reader) => {
-    await using postgres = await PostgresServer.start();
-    Object.assign(reader.env, { DATABASE_URL: postgres.url, LOG_LEVEL: "info" });
-    await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
-    await writeFile(join(reader.folder, "tsconfig.json"), JSON.stringify(documentedSettings()));
-    for (const file of ["schema.sql", "shop.ts", "server.ts", "buy.ts"]) await reader.save(file);
-    await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
-    await reader.run("npx tsc");
-    const servers = await Promise.all(
-      ["checkout", "orders", "stock"].map((name) =>
-        ready(reader.start(`npx tsx server.ts ${name}`), "started"),
-      ),
+test("examples/chain-services passes on logins and errors, and survives a database restart", async () => {
+  await using reader = await openExample("chain-services");
+  await using postgres = await PostgresServer.start();
+  Object.assign(reader.env, { DATABASE_URL: postgres.url, LOG_LEVEL: "info" });
+  await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
+  await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
+  await reader.run("npx tsc");
+  const servers = await Promise.all(
+    ["checkout", "orders", "stock"].map((name) =>
+      ready(reader.start(`npx tsx server.ts ${name}`), "started"),
+    ),
+  );
+  const allReady = () =>
+    eventually(() =>
+      servers.every(({ output }) => output.lastIndexOf("is ready") > output.lastIndexOf("not ready")),
     );
-    const allReady = () =>
-      eventually(() =>
-        servers.every(({ output }) => output.lastIndexOf("is ready") > output.lastIndexOf("not ready")),
-      );
-    await allReady();
-    expect(await reader.run("npx tsx buy.ts wrong-token")).toContain("please log in");
-    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("ann pays 36");
+  await allReady();
+  expect(await reader.run("npx tsx buy.ts wrong-token")).toContain("please log in");
+  expect(await reader.run("npx tsx buy.ts ann-token")).toContain("ann pays 36");
 
-    await postgres.stop();
-    for (const server of servers) await server.says("not ready");
-    await postgres.run();
-    await allReady();
-    expect(await reader.run("npx tsx buy.ts ann-token")).toContain("only 2 left");
-    await Promise.all(servers.map(interrupt));
-  },
-);
+  await postgres.stop();
+  for (const server of servers) await server.says("not ready");
+  await postgres.run();
+  await allReady();
+  expect(await reader.run("npx tsx buy.ts ann-token")).toContain("only 2 left");
+  await Promise.all(servers.map(interrupt));
+});
 
 const FIRST_APP = "docs/guides/first-app.md";
 

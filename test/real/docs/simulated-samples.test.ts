@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { CORE_PAGES, samplesOf } from "../../support/docs/core-pages.ts";
 import { Programs } from "../../support/docs/sample-runner.ts";
 
-/** A page, and a text that identifies one of its samples. */
+/** A page and a text that identifies one of its samples, or an example and one of its files. */
 type Sample = readonly [page: string, text: string];
 
 interface Scenario {
@@ -39,8 +39,8 @@ const SCENARIOS: readonly Scenario[] = [
   { samples: [["../README", "// app.mjs"]], prints: "leads" },
   {
     samples: [
-      ["guides/worker-pool", "// service.mjs"],
-      ["guides/worker-pool", "// client.mjs"],
+      ["examples/worker-pool", "service.mjs"],
+      ["examples/worker-pool", "client.mjs"],
     ],
     prints: "an apple costs 12; clearing apple",
   },
@@ -61,8 +61,8 @@ const SCENARIOS: readonly Scenario[] = [
   },
   {
     samples: [
-      ["guides/worker-pool", "// worker.mjs"],
-      ["guides/worker-pool", "// submit.mjs"],
+      ["examples/worker-pool", "worker.mjs"],
+      ["examples/worker-pool", "submit.mjs"],
     ],
     prints: "small-9.png",
   },
@@ -169,6 +169,7 @@ async function run(files, given, use) {
 `;
 
 async function codeOf([page, text]: Sample): Promise<string> {
+  if (page.startsWith("examples/")) return readFileSync(`${page}/${text}`, "utf8");
   const blocks = [...readFileSync(`docs/${page}.md`, "utf8").matchAll(/```[jt]s\n(.*?)```/gs)];
   const code =
     blocks.find(([block]) => block.includes(text))?.[1] ?? expect.unreachable(`${text} in ${page}`);

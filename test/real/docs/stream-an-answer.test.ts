@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { readFile, writeFile } from "node:fs/promises";
+import { cp, readFile, writeFile } from "node:fs/promises";
 import { get } from "node:http";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -19,9 +19,9 @@ import { NatsServer } from "../../support/servers/nats-server.ts";
 const AWKWARD = " <b>é😀</b> &amp;\r\n\nevent: end\ndata: done\n\n";
 /** At 64 KiB each, far more than the sockets and the stream can buffer. */
 const LARGE_TOKENS = 1_000;
-/** Three times the `retry` of the guide. */
+/** Three times the `retry` of the example. */
 const QUIET_MS = 1_500;
-/** More than the guide's steps before its drain, and the default deadline of a drain. */
+/** More than the example's steps before its drain, and the default deadline of a drain. */
 const LONG_ANSWER_MS = 35_000;
 
 /** This model answers until it gets a line of input, so that each fault hits a running answer on any machine. */
@@ -46,7 +46,14 @@ beforeAll(async () => {
   return () => Promise.all([archive.remove(), browser.close()]);
 });
 
-/** The guide's server on several OS processes, behind a proxy. */
+/** `npm run test:latest` runs the example's `mcp.mjs`, because it installs the MCP SDK. */
+async function openExample(): Promise<DocReader> {
+  const reader = await DocReader.open(archive, "examples/stream-an-answer/README.md");
+  await cp("examples/stream-an-answer", reader.folder, { recursive: true });
+  return reader;
+}
+
+/** The example's server on several OS processes, behind a proxy. */
 class Site implements AsyncDisposable {
   readonly proxy = new RoundRobinProxy();
   readonly servers = new Map<number, OsProcess>();
@@ -60,11 +67,8 @@ class Site implements AsyncDisposable {
   }
 
   static async start(model?: string, { servers = 3, lingerMs = 60_000 } = {}): Promise<Site> {
-    const reader = await DocReader.open(archive, "docs/guides/stream-an-answer.md");
+    const reader = await openExample();
     await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
-    for (const file of ["model.ts", "server.ts", "page.html"]) await reader.save(file);
-    // `npm run test:latest` runs these two, because it installs the MCP SDK.
-    expect(reader.unused.map((code) => code.split("\n")[0])).toEqual(["// sessions.mjs", "// mcp.mjs"]);
     if (model !== undefined) await writeFile(join(reader.folder, "model.ts"), model);
     const server = join(reader.folder, "server.ts");
     await writeFile(server, (await readFile(server, "utf8")).replace(/(?<=lingerMs: )\w+/, `${lingerMs}`));
@@ -161,7 +165,7 @@ test.concurrent("the page shows the whole text once, through a reload, a restart
     await grows(page);
   }
   site.remove(producer, "SIGTERM");
-  // The producer must not exit, although the guide's shutdown takes only 4 s without an answer.
+  // The producer must not exit, although the example's shutdown takes only 4 s without an answer.
   await Promise.all([site.add(), pause(5_000)]);
   await eventually(() => !old.has(site.reads.at(-1)?.port ?? 0));
   await grows(page);
@@ -239,8 +243,7 @@ test.concurrent("an answer ends when its model throws or the user stops it, and 
 });
 
 test.concurrent("forward returns a response that is larger than a message", async () => {
-  await using reader = await DocReader.open(archive, "docs/guides/stream-an-answer.md");
-  await reader.save("sessions.mjs");
+  await using reader = await openExample();
   const program = `import { optionsFromEnvironment, startNode } from "rollcall";
 import { forward, hold } from "./sessions.mjs";
 const node = await startNode(optionsFromEnvironment());

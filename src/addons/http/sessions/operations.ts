@@ -208,7 +208,7 @@ export class Operations {
     if (onBus.length === 0) return groups.publish(subscribers, message);
     const options = { name, routing: "bus", [FOLLOWS_ROUTING]: true } as const;
     const pubsub = createPubSub(node, options);
-    // This rejects if NATS refuses the connection or the subjects of topics.
+    // This rejects if NATS refuses the connection or the subjects of topics. The readiness probe then fails too.
     if (!onBus.some((member) => member.node === node.id)) await this.#withWaitLimit(() => node.settled());
     pubsub.broadcast(topic, message);
     // This node keeps its routing if a deploy changes that of the others to "table".

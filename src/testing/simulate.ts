@@ -82,7 +82,17 @@ let simulationQueue: Promise<unknown> = Promise.resolve();
 /**
  * Runs a workload on a simulated cluster, once per seed, and stops at the first seed that fails. Each seed gives a different
  * message order, different latencies, and different values of `simulation.random()`. Simulations in one OS process run one after
- * another, because each replaces the real timers and clocks of the whole process.
+ * another, because each replaces the real timers and clocks of the whole process. Concurrent tests keep the real clock.
+ *
+ * An error in a process's handler fails a run only if it makes `workload` throw. Under Jest, unhandled rejections go unnoticed, but
+ * Jest 30 itself fails the test. After a node's own `stop()` or `drain()`, its timers keep running, and it stays in `sim.nodes`.
+ *
+ * Child processes run, and virtual time waits up to 5 real seconds for each. Functions copied earlier, as in `const { now } = Date`,
+ * stay real. Generated keys, ECDSA signatures and a library's pool of random bytes, such as nanoid's, do not follow the seed.
+ *
+ * On Bun and Deno, virtual time does not wait for files, compression streams, or functions of `node:crypto` and `node:zlib` that were
+ * stored earlier, so two runs of a seed can differ. On Bun 1.3, use the globals `setTimeout` and `crypto`: `Bun.sleep`, a stored
+ * `setTimeout`, and named imports from modules such as `node:timers/promises` and `node:crypto` stay real.
  *
  * @throws SimulationFailedError with the seed, the cause and the event log
  * @throws InvalidArgumentError

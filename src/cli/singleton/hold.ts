@@ -26,7 +26,16 @@ const AVAILABLE_BEAT_MS = 500;
 const MARGIN_MS = 100;
 
 /**
- * Implements `rollcall register`: runs a command while holding a name.
+ * Implements `rollcall register`: runs a command while holding a name. The command shares the standard streams and the environment.
+ * It needs `/bin/sh`, and cannot use job control or open `/dev/tty`.
+ *
+ * Children in other process groups, as `timeout` makes, get a signal only once the command has exited, and never on macOS. A shell
+ * runs a `trap` only after its foreground command, so such a script must write `timeout … & wait`. A script should also `wait` for
+ * children that still write its output.
+ *
+ * With `--strict`, the command is killed at once if the lease ends early, and setting the system clock ahead may stop it. It can
+ * outlive the name if `rollcall` and the watchdog are both killed or suspended, if it hangs in an uninterruptible system call, or
+ * for a moment after the machine was paused.
  *
  * @returns the exit code
  */

@@ -159,7 +159,7 @@ describe("the API reference", () => {
   });
 
   test("the API reference covers every export, type and option of `rollcall/testing`", () => {
-    const ofTesting = page("testing-reference.md");
+    const ofTesting = page("testing.md");
     const exported = readFileSync("src/testing.ts", "utf8").matchAll(/\{([^}]+)\}/g);
     const names = [...exported].flatMap(([, list = ""]) => list.match(/\w+/g) ?? []);
     expect(names).toEqual(expect.arrayContaining([...Object.keys(testing), "SimulateOptions", "Simulation"]));

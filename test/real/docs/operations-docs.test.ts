@@ -5,7 +5,7 @@ import { simulate } from "../../../src/testing.ts";
 import { Programs } from "../../support/docs/sample-runner.ts";
 import type { OsProcess } from "../../support/processes/os-process.ts";
 
-const TROUBLESHOOTING = readFileSync("docs/guides/troubleshooting.md", "utf8");
+const TROUBLESHOOTING = readFileSync("docs/troubleshooting.md", "utf8");
 const SOURCE = readdirSync("src", { recursive: true, encoding: "utf8" })
   .filter((name) => name.endsWith(".ts"))
   .map((name) => readFileSync(join("src", name), "utf8"))

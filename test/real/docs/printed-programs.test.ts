@@ -421,8 +421,6 @@ test("examples/chain-services passes on logins and errors, and survives a databa
   await Promise.all(servers.map(interrupt));
 });
 
-const FIRST_APP = "docs/guides/first-app.md";
-
 /** Saves the code block of another page whose first line names this file. */
 async function saveFrom(page: string, name: string, reader: DocReader): Promise<void> {
   const code = codeOf(await readFile(page, "utf8")).files.find((file) => file.startsWith(`// ${name}`));
@@ -431,10 +429,9 @@ async function saveFrom(page: string, name: string, reader: DocReader): Promise<
 }
 
 test("the plain test in the testing guide passes and exits", async () => {
-  await using reader = await DocReader.open(archive, FIRST_APP);
-  await reader.save("shop.mjs");
-  await saveFrom("docs/testing.md", "shop.test.mjs", reader);
-  const run = reader.shell("node --test shop.test.mjs");
+  await using reader = await DocReader.open(archive, "docs/testing.md");
+  await reader.save("printer.test.mjs");
+  const run = reader.shell("node --test printer.test.mjs");
   expect(await run.ended(), run.output).toBe(0);
   expect(run.output).toMatch(/\bpass 1\b/);
 });
@@ -517,6 +514,7 @@ follow("docs/guides/hot-reload.md", "Vite runs an edited object, service and cha
   expect(program.output).not.toContain("two different definitions");
 });
 
-follow("docs/guides/troubleshooting.md", "`rollcall doctor` checks the bus", async (reader) => {
+test("`rollcall doctor` on the troubleshooting page checks the bus", async () => {
+  await using reader = await DocReader.open(archive, "docs/troubleshooting.md");
   expect(await reader.run("npx rollcall doctor")).toContain("embedded bus");
 });

@@ -18,6 +18,7 @@ const SILENT_MS = 1_000;
 
 const NOT_OPENED =
   'Topics with routing "bus" need a second connection to NATS, and it cannot be opened. This node keeps trying.';
+/** The server then logs an expired JWT, or "Slow Consumer" if the node read too slowly. */
 const LOST =
   'The connection for topics with routing "bus" was lost for a while, so this node may have missed messages. For the cause, see earlier warnings or the log of the NATS server.';
 const CUT_SHORT =

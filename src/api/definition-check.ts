@@ -19,7 +19,10 @@ export function codeInProcess(): Set<NodeCode> {
   return nodes;
 }
 
-/** Warns if a node in `nodes` runs other code under this name, as when a module is reloaded and its old node lives on. */
+/**
+ * Warns if a node in `nodes` runs other code under this name, as when a module is reloaded and its old node lives on. It compares only
+ * the definitions themselves, so an outdated helper function causes no warning.
+ */
 export function checkDefinition(
   nodes: Iterable<NodeCode>,
   { core, log }: NodeParts,
@@ -33,7 +36,7 @@ export function checkDefinition(
   if (running.every((other) => isSameCode(other, definition))) return;
   log.warn(
     { [kind]: name },
-    `This OS process runs two different definitions of the ${kind} ${quote(name)}, so old code may still run. For hot reload, keep one node and pass \`replace: true\`: see docs/guides/hot-reload.md.`,
+    `This OS process runs two different definitions of the ${kind} ${quote(name)}, so old code may still run. For hot reload, keep one node and pass \`replace: true\`: see docs/guides/frameworks.md#hot-reload.`,
   );
 }
 

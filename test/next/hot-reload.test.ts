@@ -15,7 +15,8 @@ let folder: string;
 beforeAll(async () => {
   const archive = await PackedArchive.create();
   folder = await archive.newFolder();
-  const [recipe = ""] = codeOf(await readFile("docs/guides/hot-reload.md", "utf8")).files;
+  const { files } = codeOf(await readFile("docs/guides/frameworks.md", "utf8"));
+  const recipe = files.find((file) => file.startsWith("// cluster.mjs")) ?? expect.unreachable("cluster.mjs");
   await writeFile(join(folder, "cluster.mjs"), recipe);
   await writeFile(join(folder, "package.json"), "{}");
   const packages = [archive.file, `next@${process.env["NEXT_VERSION"]}`, "react", "react-dom"];

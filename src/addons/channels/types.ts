@@ -136,9 +136,11 @@ export interface ChannelsOptions<U> {
    * Authenticates a client. To refuse it, return undefined, or throw an error with the `code` `REFUSED`, whose message reaches the
    * page. Other errors are logged, and the client gets HTTP 503.
    *
-   * It runs again when the client renews its token. If it reads a cookie or the `Authorization` header, clients reconnect at
+   * It runs again when the client renews its token, with the headers, `params` and address of the original request. Those cannot
+   * show a logout. So if it reads a cookie or the `Authorization` header, the server warns once, and clients reconnect at
    * `expiresMs` instead. If a renewal changes the user, those channels restart whose handlers have taken `signal` or still `push`
-   * for the former user. The fields `expiresMs`, `iat`, `exp`, `nbf` and `jti` do not count as a change.
+   * for the former user. The fields `expiresMs`, `iat`, `exp`, `nbf` and `jti` do not count as a change. A change in
+   * place counts, up to four levels deep in plain objects, arrays, sets and maps.
    */
   connect(
     request: ConnectRequest & {
@@ -148,15 +150,17 @@ export interface ChannelsOptions<U> {
   ): Maybe<U | undefined>;
   /**
    * Saves the messages of channels with `history`. A crash then delays them by about a second. Without a store, clients get a `reset`
-   * when a topic's owner is killed, and after a network split on the side whose history is discarded.
+   * when a topic's owner is killed, and after a network split on the side whose history is discarded. Without a store, a broadcast
+   * does not get slower as its history fills, unless objects without a store take a quarter of the node's `objectBytes`.
    */
   store?: ObjectStore | undefined;
   /** The path that clients connect to. Default: `/socket`. */
   path?: string | undefined;
   /**
    * The pages that may connect: `https://example.com`, `//example.com` (any scheme), `//*.example.com` (subdomains) or `*` (all).
-   * Default: pages of the host that they connect to, with any scheme. Requests without an `Origin` header pass. Long polling sends
-   * cookies to another origin only if the page is listed.
+   * A list replaces the default, so include the server's own origin. Default: pages of the host that they connect to, and over TLS
+   * only those with TLS. Requests without an `Origin` header pass. Long polling sends cookies to another origin only if the page
+   * is listed.
    */
   origins?: readonly string[] | undefined;
   /** Overrides single limits. `ChannelLimits` gives the defaults. */
@@ -210,7 +214,8 @@ export interface Channels<U, A> extends AsyncDisposable {
       presence?: M;
       /**
        * Collects presence changes for this long, and sends them as one diff. Lists lag by up to this time, including a client's
-       * first one. 0 to 60,000; needs `presence`. Default: 0, which sends each change at once.
+       * first one. A user who comes and goes within one batch is not shown, and `phx_ref_prev` can name a skipped update. Batching
+       * saves most frames, but few bytes. 0 to 60,000; needs `presence`. Default: 0, which sends each change at once.
        */
       presenceBatchMs?: number;
       /** Runs at every join, rejoin and renewal of the token. Only `true` admits the client. */
@@ -267,7 +272,7 @@ export interface Channels<U, A> extends AsyncDisposable {
   >;
 
   /**
-   * Addresses a topic from outside its handlers. This node needs no clients and no `attach`.
+   * Addresses a topic from outside its handlers. This node needs no clients and no `attach`, but the same `path` and routes.
    *
    * @throws InvalidArgumentError if no route matches the topic
    */
@@ -287,6 +292,9 @@ export interface Channels<U, A> extends AsyncDisposable {
   /**
    * Refuses new connections and closes the present ones in batches, each after its running calls have replied. Resolves when they
    * are closed and this node's broadcasts are saved. `node.drain()` calls it.
+   *
+   * A connection waits at most `limits.closeMs`, and starts no new push meanwhile. Rollcall's client takes those to the next server,
+   * and those of `phoenix` time out. A push that crosses the close has the outcome `unknown`.
    */
   drain(): Promise<void>;
 

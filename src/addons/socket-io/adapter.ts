@@ -16,7 +16,19 @@ export interface RecoveryStats {
   /** Sockets and absent clients that can recover. */
   readonly sessions: number;
   readonly recoveryBytes: number;
-  /** How many clients asked this server to recover them and were refused, by reason. */
+  /**
+   * How many clients asked this server to recover them and were refused, by reason:
+   *
+   * - `unknown`: no session was found. Its server was killed, or closed with none to take over. Or the client's `auth` changed before
+   *   the server saw its old connection end, so it could be another user.
+   * - `expired`: the session timed out.
+   * - `recoveryBytes`: the session was dropped to stay within that limit.
+   * - `disconnected`: the session was ended on purpose, as by `disconnectSockets`.
+   * - `events`: the servers lack some missed events.
+   * - `data`: `socket.data` could not be sent to another server, as when it contains a function or class instance.
+   * - `interrupted`: the client's rooms or the set of servers changed while the session moved. Or the new server could not tell which
+   *   events of a shared feed the client had.
+   */
   readonly refusedRecoveries: Partial<Record<RefusalReason, number>>;
 }
 

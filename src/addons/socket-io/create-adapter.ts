@@ -14,6 +14,12 @@ interface Server {
  * Returns the value for the `adapter` option of a server of Socket.IO 4.6 or later. Servers on nodes of the same cluster then act as one.
  * With a Socket.IO that lacks what the adapter needs, `new Server()` or `io.adapter()` throws `NotSupportedError`.
  *
+ * Data other than events, such as the result of `fetchSockets`, travels as JSON plus binary data. `serverSideEmit` always times out after 5 s.
+ *
+ * With connection state recovery, missed events are replayed after the middlewares, and `socketsJoin`, `socketsLeave` and
+ * `disconnectSockets` also apply to disconnected sessions. Events from an unreachable server arrive when it is back. If it can no longer
+ * deliver them, the client is disconnected, and reconnects without its session.
+ *
  * @throws InvalidArgumentError
  * @example
  * ```ts

@@ -9,11 +9,18 @@ import { checkText } from "../../kernel/validation/text.ts";
 export interface EmitterOptions {
   /** Separates Socket.IO applications in one cluster. Default: `default`. */
   readonly key?: string | undefined;
-  /** Total size of the operations that other servers have not acknowledged. Default: 1/8 of the heap limit. */
+  /**
+   * Total size of the operations that other servers have not acknowledged. At overflow, the largest backlog is discarded. Volatile
+   * events are not buffered for a server that is down. Default: 1/8 of the heap limit.
+   */
   readonly bufferBytes?: number | undefined;
   /** How long emits are buffered for an unreachable server, in milliseconds. Default: 120,000. */
   readonly peerTimeoutMs?: number | undefined;
-  /** Receives the errors that have no caller, such as a value that cannot be encoded. Default: `process.emitWarning`. */
+  /**
+   * Receives the errors that have no caller. These are an event that cannot be encoded, which no client gets, and events that another
+   * server may lack: the buffer overflowed or timed out, the sender learned of a join too late, or it closed while that server was
+   * unreachable. It cannot report a server that it has never reached. Default: `process.emitWarning`.
+   */
   readonly onError?: ((error: unknown) => void) | undefined;
 }
 

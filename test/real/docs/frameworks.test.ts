@@ -13,6 +13,15 @@ import { documentedSettings } from "../../support/docs/doc-samples.ts";
 import { eventually } from "../../support/eventually.ts";
 import { PackedArchive } from "../../support/package/packed-archive.ts";
 
+/** The plain object that the guide advises in place of a handle without a definition. */
+const REMOTE_PRICES = `import { type ClusterNode, serviceNamed } from "rollcall";
+import type { Prices } from "./prices.js";
+
+export function remotePrices(node: ClusterNode) {
+  const { quote } = node.service(serviceNamed<typeof Prices>("prices"));
+  return { quote };
+}`;
+
 let archive: PackedArchive;
 let frameworks: string;
 
@@ -43,9 +52,11 @@ async function openGuide(): Promise<DocReader> {
   const compilerOptions = { ...documentedSettings().compilerOptions, experimentalDecorators: true };
   await writeFile(join(reader.folder, "tsconfig.json"), JSON.stringify({ compilerOptions }));
   await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
-  for (const name of ["prices", "nest", "fastify", "remote-prices", "graphql"])
-    await reader.save(`${name}.ts`);
-  await reader.save("express.mjs");
+  // `printed-programs.test.ts` runs cluster.mjs.
+  for (const file of ["prices.ts", "nest.ts", "fastify.ts", "express.mjs", "cluster.mjs"])
+    await reader.save(file);
+  await writeFile(join(reader.folder, "remote-prices.ts"), REMOTE_PRICES);
+  await cp("examples/graphql-subscriptions/graphql.mjs", join(reader.folder, "graphql.mjs"));
   return reader;
 }
 
@@ -57,7 +68,10 @@ async function edit({ folder }: DocReader, file: string, before: string, after: 
 
 async function start(reader: DocReader, file: string, printedPort = 3001) {
   const port = await reader.port(printedPort);
-  const program = reader.start(`npx tsx ${file} ${printedPort}`);
+  const program =
+    file === "graphql.mjs"
+      ? reader.shell(`node ${file} ${port}`)
+      : reader.start(`npx tsx ${file} ${printedPort}`);
   await program.says(/^ready$/m);
   return { program, port };
 }
@@ -167,7 +181,7 @@ process.stdin.on("data", async (line) => {
   console.log(String(line).trim(), subscriptions, "subscriptions,", processes - idle, "processes");
 });`;
 
-async function startCounted(reader: DocReader, file = "graphql.ts") {
+async function startCounted(reader: DocReader, file = "graphql.mjs") {
   await edit(reader, file, "const pubsub", `${PRINT_COUNTS}\nconst pubsub`);
   const { program, port } = await start(reader, file);
   let round = 0;
@@ -205,7 +219,7 @@ test("server-sent events end when their client leaves, and before the drain", as
 
 test("a GraphQL subscriber gets another node's broadcast, and that node drains", async () => {
   await using reader = await openGuide();
-  const other = await start(reader, "graphql.ts", 3002);
+  const other = await start(reader, "graphql.mjs", 3002);
   const { port, hasSubscribers } = await startCounted(reader);
   await operate(other.port, SUBSCRIPTION);
   const received = once(await operate(port, SUBSCRIPTION), "message");
@@ -218,7 +232,7 @@ test("a GraphQL subscriber gets another node's broadcast, and that node drains",
 
 test("the GraphQL server exits despite silent clients, and tells others to reconnect", async () => {
   await using reader = await openGuide();
-  const { program, port } = await start(reader, "graphql.ts");
+  const { program, port } = await start(reader, "graphql.mjs");
   const withoutRequest = connect(port, "127.0.0.1").on("error", () => {});
   const silent = await operate(port, SUBSCRIPTION);
   silent.pause();

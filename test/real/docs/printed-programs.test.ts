@@ -5,7 +5,6 @@ import { cp, readFile, rename, symlink, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
-import manifest from "../../../package.json" with { type: "json" };
 import { openBrowser } from "../../support/browser/chromium.ts";
 import { says, textOf, visit } from "../../support/browser/page-visit.ts";
 import { codeOf, DocReader } from "../../support/docs/doc-reader.ts";
@@ -200,15 +199,13 @@ async function allShow(tabs: readonly Page[], where: string, expected: string | 
   for (const tab of tabs) await says(tab, where, expected);
 }
 
-follow("docs/tutorial.md", "the chat example survives a killed node", async (reader) => {
-  // The test harness has already done both steps, without a registry.
-  reader.command("npm init -y");
-  reader.command(`npm install ./rollcall-${manifest.version}.tgz `);
-  for (const port of [3001, 3002, 3003, 4222, 4780]) await reader.port(port);
+test("the chat of channels.md survives a killed node", async () => {
+  await using reader = await DocReader.open(archive, "docs/channels.md");
+  for (const port of [3001, 3002, 3003]) await reader.port(port);
   for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
   await reader.run("npx esbuild");
-  const serve = (port: number, variables = "") =>
-    ready(reader.start(`${variables}node server.mjs ${port}`), "PID");
+  const serve = async (port: number) =>
+    ready(reader.start("node server.mjs 3001", { 3001: `${await reader.port(port)}` }), "ready");
   await using browser = await openBrowser();
   const open = async (port: number, name: string) =>
     (await visit(browser, `http://127.0.0.1:${await reader.port(port)}/?name=${name}`)).page;
@@ -226,9 +223,8 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
   await say(cy, "two");
   await allShow([ann, bob, cy], "#lines", "cy: two");
-  expect((await reader.run("npx rollcall nodes")).match(/^chat-\d+/gm)).toHaveLength(3);
 
-  await reader.run("kill -9", { PID: /PID (\d+)/.exec(first.stdout)?.[1] ?? "" });
+  await first.kill();
   await says(ann, "#online", "Reconnecting…");
   await allShow([bob, cy], "#online", "Online: bob, cy");
   await say(bob, "three");
@@ -236,24 +232,20 @@ follow("docs/tutorial.md", "the chat example survives a killed node", async (rea
   const restarted = await serve(3001);
   await says(ann, "#lines", "bob: three");
 
-  await ready(reader.start("nats-server --"), "Server is ready");
+  await using nats = await NatsServer.start();
   for (const server of [restarted, ...others]) await interrupt(server);
   await allShow([ann, bob, cy], "#online", "Reconnecting…");
-  const nats = "NATS_URL=nats://127.0.0.1:4222 ";
-  await Promise.all([3001, 3002, 3003].map((port) => serve(port, nats)));
+  reader.env["NATS_URL"] = nats.url;
+  await Promise.all([3001, 3002, 3003].map(serve));
   await allShow([ann, bob, cy], "#online", "Online: ann, bob, cy");
   await say(ann, "four");
   await allShow([ann, bob, cy], "#lines", "ann: four");
   expect(await textOf(ann, "#lines")).toBe("ann: one cy: two bob: three ann: four");
   expect(await textOf(cy, "#lines")).toBe("cy: two bob: three ann: four");
-
-  const { client } = await linkOf(reader.start(`${nats}npx rollcall serve`));
-  const { body } = await client.get("/v1/nodes");
-  expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
-test("the live page's first screen shows the tutorial's chat and the example's service", async () => {
-  await using reader = await DocReader.open(archive, "docs/tutorial.md");
+test("the live page's first screen shows the chat of channels.md and the example's service", async () => {
+  await using reader = await DocReader.open(archive, "docs/channels.md");
   for (const file of ["server.mjs", "index.html", "page.js"]) await reader.save(file);
   const service = await readFile("examples/worker-pool/service.mjs", "utf8");
   await writeFile(join(reader.folder, "service.mjs"), service.replace(/^.*SIGINT.*$/m, ""));
@@ -263,7 +255,7 @@ test("the live page's first screen shows the tutorial's chat and the example's s
   const [{ pageUrl }] = await Promise.all([
     linkOf(reader.shell(`npx rollcall serve --port ${pagePort}`)),
     reader.run("npx esbuild"),
-    ready(reader.start("node server.mjs 3001"), "PID"),
+    ready(reader.start("node server.mjs 3001"), "ready"),
   ]);
   expect(await reader.shell("node client.mjs").ended()).toBe(0);
   await using browser = await openBrowser();
@@ -501,7 +493,8 @@ test("the backup of object-stores.md restores an edited object state", async () 
   await host.says('restored: ["milk"]');
 });
 
-follow("docs/guides/hot-reload.md", "Vite runs an edited object, service and channel", async (reader) => {
+test("with the recipe for hot reload, Vite runs an edited object, service and channel", async () => {
+  await using reader = await DocReader.open(archive, "docs/guides/frameworks.md");
   await reader.save("cluster.mjs");
   await cp("test/real/hot-reload", reader.folder, { recursive: true });
   await symlink(resolve("node_modules/vite"), join(reader.folder, "node_modules/vite"));

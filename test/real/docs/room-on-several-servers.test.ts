@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { cp } from "node:fs/promises";
 import { resolve } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { WebSocket } from "ws";
@@ -13,6 +14,7 @@ import type { OsProcess } from "../../support/processes/os-process.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 
 const PAGE = "docs/guides/room-on-several-servers.md";
+const EXAMPLE = "examples/room-on-several-servers";
 const MODULES = ["rooms.mjs", "follow.mjs", "presence.mjs"];
 const DEPLOY_SEEDS = 40;
 /** About one round trip in a simulation, so that a request and the news of a drain often cross. */
@@ -32,13 +34,13 @@ interface Guide {
 
 let guide: Guide;
 
+function sourceOf(name: string): string {
+  return readFileSync(`${EXAMPLE}/${name}`, "utf8");
+}
+
 beforeAll(async () => {
   const programs = new Programs("room");
-  const { files } = codeOf(readFileSync(PAGE, "utf8"));
-  const modules = MODULES.map((name) => {
-    const code = files.find((file) => file.startsWith(`// ${name}`)) ?? expect.unreachable(name);
-    return import(resolve(programs.write(name, code)));
-  });
+  const modules = MODULES.map((name) => import(resolve(programs.write(name, sourceOf(name)))));
   guide = Object.assign({}, ...(await Promise.all(modules)));
   return () => programs.end();
 });
@@ -111,6 +113,11 @@ async function useRoom(sim: Simulation, clients: readonly ClusterNode[], id: str
   }
   return { id, said, views };
 }
+
+test("the guide prints the example's modules", () => {
+  const printed = ["rooms.mjs", "follow.mjs"].map((name) => `// ${name}\n${sourceOf(name)}`);
+  expect(codeOf(readFileSync(PAGE, "utf8")).files).toEqual(printed);
+});
 
 test.each([
   { servers: "one server", batches: [1, 1, 1] },
@@ -354,10 +361,9 @@ test.for(["NATS", "the embedded bus"])(
     const archive = await PackedArchive.create();
     onTestFinished(() => archive.remove());
     await using nats = bus === "NATS" ? await NatsServer.start() : undefined;
-    await using reader = await DocReader.open(archive, PAGE);
+    await using reader = await DocReader.open(archive, `${EXAMPLE}/README.md`);
     if (nats !== undefined) reader.env["NATS_URL"] = nats.url;
-    for (const file of [...MODULES, "server.mjs"]) await reader.save(file);
-    expect(reader.unused).toEqual([]);
+    await cp(EXAMPLE, reader.folder, { recursive: true });
     const [east, west] = [await reader.port(3001), await reader.port(3002)];
     const start = async (printedPort: number): Promise<OsProcess> => {
       const server = reader.start(`node server.mjs ${printedPort}`);

@@ -39,7 +39,8 @@ export type Room<R> = R extends { input: infer I; emits: infer O; on: infer H }
        * earlier messages are not available: load your data now. A `reset` listener that comes later gets a `reset` of its own, within
        * 2 s. The recent messages follow it, but only for the listeners that were added with it, with no `await` in between.
        *
-       * Nothing else is replayed, so a listener that comes later misses what `join` pushed.
+       * Nothing else is replayed, so a listener that comes later misses what `join` pushed. A component without a `reset` listener
+       * should pass the same function in every render, because a new one could get another component's replay.
        */
       on<E extends keyof O | "reset">(event: E, listener: (payload: (O & Reset)[E]) => void): () => void;
       /** Sends an event at most once. Resolves with the handler's result, or rejects with a `ChannelError`, within 10 s. */
@@ -73,7 +74,7 @@ export interface HandleOptions {
 export interface RoomOptions extends HandleOptions {
   /**
    * How many of the last messages follow each `reset`, at most the route's `recent`. The largest number given for a topic
-   * holds. Default: 0.
+   * holds. Raising it brings `reset` and the messages again, so a listener can get one twice. Default: 0.
    */
   recent?: number | undefined;
 }
@@ -116,7 +117,7 @@ export interface Client<App extends { routes: { topic: string } }> {
    * Returns the handle of a topic, the same one each time. It joins with its first listener or push, and leaves a second after
    * the last. A refused handle asks again at a new listener or a new connection.
    *
-   * @param params given to the server's `join`. If they have changed, the handle joins again
+   * @param params given to the server's `join`. If they have changed, the handle joins again. It resends them after a change of login
    * @throws TypeError if `recent` is not a whole number from 0
    */
   channel<T extends App["routes"]["topic"]>(

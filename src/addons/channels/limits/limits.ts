@@ -10,7 +10,14 @@ export type ChannelLimits = {
   readonly joinBytes: number;
   /**
    * The estimated memory of the parameters of all joins on the node, in all its applications. Further joins are refused. By
-   * default there is no fixed limit, and joins and connections are refused only when memory is short.
+   * default there is no fixed limit, and joins and connections are refused only when memory is short. The joins of a user
+   * with many connections then also wait, so give each guest its own `id`.
+   *
+   * That default cannot protect a heap that is below 256 MB, or two thirds full of your own data. With `--max-heap-size`, and on
+   * Deno, a heap that fills slowly can also run out, so prefer `--max-old-space-size`.
+   *
+   * A fixed limit counts neither channels nor presences, and counts a string twice if it has a `\u` escape or a character outside
+   * Latin-1. If you set one, or `join` keeps hundreds of kilobytes, choose `sockets` and `channels` to suit your heap.
    */
   readonly joinsBytes?: number;
   /** The nesting depth of a client's payload. A deeper one is treated like a frame over `frameBytes`. Default: 100. */

@@ -12,27 +12,26 @@ function blockWith(text: string): string {
   return block;
 }
 
-test("the chat example in the channels guide shows messages and both clients' presence", async () => {
+test("a Phoenix client of the guide's chat gets a reset, and is listed with its metadata", async () => {
   const programs = new Programs("channels");
   onTestFinished(() => programs.end());
   const [port, busPort] = [await freePort(), await freePort()];
   const url = `"ws://127.0.0.1:${port}/socket"`;
-  const server = blockWith("startNode(")
+  const server = blockWith("// server.mjs")
     .replace("Environment()", `Environment({ ROLLCALL_BUS_PORT: "${busPort}" })`)
-    .replace("join: () => true,", blockWith("presence: true"))
-    .replace("3000", `${port}, "127.0.0.1", () => console.log("listening")`);
-  await programs.run("chat", server).says("listening");
+    .replace("./history", `${programs.folder}/history`)
+    .replace("join: () => true,", blockWith("track("));
+  await programs.run("chat", server, `${port}`).says("ready");
 
   const browser = `import { WebSocket } from "ws";
 globalThis.WebSocket = WebSocket;
-const document = { body: { append: console.log }, set title(text) { console.log("title", text); } };
 `;
-  const page = blockWith("room:lobby")
-    .replace(/import type .*/, "")
-    .replace('<typeof app>("/socket"', `(${url}`);
-  const ann = programs.run("page", `${browser}${page}${blockWith("document.title")}document.onclick();`);
-  await ann.says("ann: hi");
-  await ann.says("title ann");
+  const page = `import { connect } from "rollcall/channels/client";
+connect(${url}, { token: () => "ann" }).channel("room:lobby").subscribe(({ value = {} }) => {
+  for (const [id, { metas }] of Object.entries(value)) console.log(id, "is", metas[0].status);
+});`;
+  const ann = programs.run("page", browser + page);
+  await ann.says("ann is online");
 
   const stock = blockWith("authToken")
     .replace('"/socket"', url)
@@ -40,5 +39,5 @@ const document = { body: { append: console.log }, set title(text) { console.log(
     .replace("room:1", "room:lobby");
   const imports = 'import { Socket } from "phoenix";\nconst reload = () => console.log("reloaded");\n';
   await programs.run("stock", browser + imports + stock).says("reloaded");
-  await ann.says("bob");
+  await ann.says("bob is online");
 });

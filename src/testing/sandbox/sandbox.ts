@@ -31,7 +31,11 @@ const FIRST_TIMER_ID = 2 ** 40;
 /** `startNode` takes these from the simulation, so that all nodes meet. */
 const SHARED_OPTIONS = ["cluster", "bus", "secret"];
 
-/** What user code finds around it in one run: time, randomness, ports, a store, lease servers and `startNode`. */
+/**
+ * What user code finds around it in one run: time, randomness, ports, a store, lease servers and `startNode`. What the workload
+ * runs itself belongs to no node, even after its own `startNode`. Clocks stand still while code runs, and `performance.mark`
+ * stays real.
+ */
 export class Sandbox implements SharedState {
   isOver = false;
   readonly objects: SimulatedObjects;

@@ -125,6 +125,7 @@ export class MachineRequests {
   #refused: { readonly error: Error; readonly promise: Promise<never> } | undefined;
 
   constructor(options: RequestOptions) {
+    // For a request that timed out in the queue, or would queue for too much of its timeout after an earlier one did.
     const make = () => new LimitExceededError("registerMs", options.registerMs, TOO_SLOW);
     const tooSlow = () => options.limitErrors.error("registerMs", make);
     this.#context = { ...options, missed: new MissedDeadlines(), tooSlow };

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { NoQuorumError } from "../../../../src/kernel/errors/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
+import { ProcessClock } from "../../../../src/testing/process-clock.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 test("a lease request with the default timeout succeeds although idle lease servers are briefly unavailable", async () => {
@@ -93,6 +94,22 @@ test.each([
   const node = await start("a", { leases: { kind: "postgres", servers, settings, open } });
   await shells.until(node.strictNames.register("x", node.spawn()));
   expect(shells.log.filter(({ level }) => level === "warn")).toHaveLength(count);
+});
+
+test("a node that blocks while it connects for its first lock logs no warning", async () => {
+  const { shells, store } = setUp("busy start", 1);
+  const clock = new ProcessClock(shells.clock, () => 0);
+  const open = (options: LeaseOpenOptions) => {
+    options.onConnecting?.(0);
+    // The login takes two round trips, and the node blocks during the first.
+    clock.after(5, () => clock.block(2_000));
+    clock.after(10, () => clock.after(10, () => options.onConnected(0)));
+    return store.open({ ...options, onConnected: () => undefined });
+  };
+  const { kind, servers, settings } = store;
+  const node = await shells.start("a", { leases: { kind, servers, settings, open, opensLate: true } }, clock);
+  await shells.until(node.strictNames.register("x", node.spawn()));
+  expect(shells.log.filter(({ level }) => level === "warn")).toEqual([]);
 });
 
 test("waiting for a lease-backed name times out after three lease TTLs by default", async () => {

@@ -11,18 +11,16 @@ const RETURN_MS = 10_000;
 /** Knows whether this node's tables may lack running peers, because it is cut off from the bus or has just been. */
 export class BusOutage {
   readonly #core: NodeCore;
-  readonly #connection: BusConnection;
   readonly #gaps: Gaps;
   /** The peers that this node has declared down while cut off, until it has been connected for `RETURN_MS` without a break. */
   #lost: NodeId[] = [];
   readonly #forget: Deadline;
   #isProbing = false;
 
-  constructor(core: NodeCore, connection: BusConnection, gaps: Gaps, deadlines: Deadlines) {
+  constructor(core: NodeCore, gaps: Gaps) {
     this.#core = core;
-    this.#connection = connection;
     this.#gaps = gaps;
-    this.#forget = new Deadline(deadlines, () => {
+    this.#forget = new Deadline(core.deadlines, () => {
       if (!this.#isCutOff) this.#lost = [];
     });
   }
@@ -41,7 +39,7 @@ export class BusOutage {
       this.#isProbing = false;
       if (!this.#forget.isSet) this.onConnected();
     };
-    this.#connection.flush().then(onEnd, onEnd);
+    this.#core.connection.flush().then(onEnd, onEnd);
   }
 
   onConnected(): void {
@@ -49,6 +47,6 @@ export class BusOutage {
   }
 
   get #isCutOff(): boolean {
-    return this.#isProbing || !this.#connection.connected;
+    return this.#isProbing || !this.#core.connection.connected;
   }
 }

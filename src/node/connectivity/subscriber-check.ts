@@ -1,3 +1,4 @@
+import type { NodeCore } from "../core.ts";
 import type { BusConnection } from "../../bus/port.ts";
 import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
 import { Subjects } from "../../wire/subjects.ts";
@@ -18,7 +19,7 @@ export class SubscriberCheck {
   #foundNone = false;
   #isConclusive = false;
 
-  constructor(connection: BusConnection, subjects: Subjects, deadlines: Deadlines, listenAfterMs: number) {
+  constructor({ connection, deadlines, subjects }: NodeCore, listenAfterMs: number) {
     this.#connection = connection;
     this.#pattern = Subjects.withAnySender(subjects.all);
     this.#listenTimer = new Deadline(deadlines, () => connection.subscribe(this.#pattern));

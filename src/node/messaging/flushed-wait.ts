@@ -59,12 +59,7 @@ export async function flushAfterHeld(
 ): Promise<void> {
   const { clock, waits } = shell.parts.core;
   const beganAtMs = monotonicNow(clock);
-  const wait = new Wait<boolean>(waits, { ...options, timeoutMs: FOREVER_MS });
-  held.then(
-    (isSent) => wait.resolve(isSent),
-    (error: unknown) => wait.reject(error),
-  );
-  const isSent = await wait.promise;
+  const isSent = await new Wait<boolean>(waits, { ...options, timeoutMs: FOREVER_MS }).follow(held);
   const waitedMs = Math.round(monotonicNow(clock) - beganAtMs);
   if (!isSent && waitedMs > options.timeoutMs)
     throw new TimeoutError(formatOperation(options), waitedMs, [], DROPPED_HINT);

@@ -25,14 +25,12 @@ export class ReturnQueues {
   /** Resolves when the bus has accepted all returns. Undefined if it has. */
   pending: Promise<void> | undefined;
   readonly #core: NodeCore;
-  readonly #deadlines: Deadlines;
   readonly #budget: ByteBudget;
   readonly #byRoute = new Map<string, RouteQueue>();
   #maxBatchBytes: number;
 
-  constructor(core: NodeCore, deadlines: Deadlines, budget: ByteBudget) {
+  constructor(core: NodeCore, budget: ByteBudget) {
     this.#core = core;
-    this.#deadlines = deadlines;
     this.#budget = budget;
     this.#maxBatchBytes = Math.min(BATCH.maxBytes, core.limits.outboundBytes * BATCH.shareOfOutbox);
   }
@@ -105,6 +103,6 @@ export class ReturnQueues {
   }
 
   #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => new Deadline(this.#deadlines, resolve).set(ms));
+    return new Promise((resolve) => new Deadline(this.#core.deadlines, resolve).set(ms));
   }
 }

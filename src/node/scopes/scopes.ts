@@ -66,7 +66,6 @@ class OpenScope implements Scope {
 /** The scopes of one node. */
 export class Scopes {
   readonly #core: NodeCore;
-  readonly #connection: BusConnection;
   readonly #defaultResolver: Resolver;
   readonly #makeStrictNames: (scope: string) => ScopeStrictNames;
   readonly #open = new Map<string, OpenScope>();
@@ -77,13 +76,11 @@ export class Scopes {
 
   constructor(
     core: NodeCore,
-    connection: BusConnection,
     defaultResolver: Resolver,
     makeStrictNames: (scope: string) => ScopeStrictNames,
   ) {
     this.#core = core;
     this.#makeStrictNames = makeStrictNames;
-    this.#connection = connection;
     this.#defaultResolver = defaultResolver;
   }
 
@@ -119,14 +116,7 @@ export class Scopes {
       throw new LimitExceededError("scopes", limits.scopes, "This node has too many open scopes");
     }
     const listening = this.#open.has(scope) ? undefined : this.#subscribe(scope, hash);
-    if (listening !== undefined) {
-      const confirmed = new Wait<void>(waits, wait);
-      listening.then(
-        () => confirmed.resolve(),
-        (error: unknown) => confirmed.reject(error),
-      );
-      await confirmed.promise;
-    }
+    if (listening !== undefined) await new Wait<void>(waits, wait).follow(listening);
     const known = this.#open.get(scope);
     const resolver = known?.resolver ?? resolvers.add(resolve ?? this.#defaultResolver);
     if (known !== undefined && resolve !== undefined) resolvers.replace(resolver, resolve);
@@ -152,13 +142,13 @@ export class Scopes {
     const own = this.#core.subjects.scope(scope);
     const subject = Subjects.withAnySender(own);
     this.#hashes.add(hash);
-    this.#connection.subscribe(subject);
-    const confirmation = this.#connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
+    this.#core.connection.subscribe(subject);
+    const confirmation = this.#core.connection.confirm?.(own).finally(() => this.#unconfirmed.delete(scope));
     if (confirmation === undefined) return undefined;
     this.#unconfirmed.set(scope, confirmation);
     confirmation.catch(() => {
       this.#hashes.delete(hash);
-      this.#connection.unsubscribe(subject);
+      this.#core.connection.unsubscribe(subject);
     });
     return confirmation;
   }

@@ -70,8 +70,13 @@ export class Wait<T> implements DeadlineEntry {
     return this;
   }
 
-  resolve(value: T): void {
-    if (this.#settle()) this.#outcome.resolve(value);
+  /** Ends the wait as `work` ends, unless it has ended before. Returns the wait's promise. */
+  follow(work: Promise<T>): Promise<T> {
+    work.then(this.resolve.bind(this), this.reject.bind(this));
+    return this.promise;
+  }
+
+  resolve(value: T): void { if (this.#settle()) this.#outcome.resolve(value);
   }
 
   reject(error: unknown): void {

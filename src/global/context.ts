@@ -42,15 +42,15 @@ export interface NameLimits {
   readonly namesPerNode: number;
 }
 
-export interface NameCounts {
-  clashes: number;
-  resolverRuns: number;
-  resolverFailures: number;
-  resolverTimeouts: number;
-  pins: number;
-  purged: number;
-  refused: number;
-  granted: number;
+export class NameCounts {
+  clashes = 0;
+  resolverRuns = 0;
+  resolverFailures = 0;
+  resolverTimeouts = 0;
+  pins = 0;
+  purged = 0;
+  refused = 0;
+  granted = 0;
 }
 
 /** Read-only view of the name table. Only `NameMachine` changes the table, when it applies a log or a node goes down. */

@@ -17,7 +17,7 @@ import { LocalCommands, type NameCommand } from "./commands/local-commands.ts";
 import { Owner } from "./commands/owner.ts";
 import { RemoteCommands } from "./commands/remote-commands.ts";
 import type { Task } from "./commands/task.ts";
-import type { NameContext, NameCounts, ReadableNameTable } from "./context.ts";
+import { type NameContext, NameCounts, type ReadableNameTable } from "./context.ts";
 import type { NameMessage } from "./messages.ts";
 import {
   type HolderChange,
@@ -35,16 +35,7 @@ const LARGE_PURGE = 10_000;
 
 /** State machine for the names (AP) of one scope on one node. */
 export class NameMachine {
-  readonly counts: NameCounts = {
-    clashes: 0,
-    resolverRuns: 0,
-    resolverFailures: 0,
-    resolverTimeouts: 0,
-    pins: 0,
-    purged: 0,
-    refused: 0,
-    granted: 0,
-  };
+  readonly counts = new NameCounts();
   /** True if the scope's names have a watcher. Events are emitted only then. */
   watched = false;
   readonly #table: NameTable;

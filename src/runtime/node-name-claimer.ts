@@ -18,17 +18,19 @@ interface NodeNameClaimerOptions {
 
 /** Checks, before a node starts, whether a live node already has the same name. */
 export class NodeNameClaimer {
-  readonly #options: NodeNameClaimerOptions;
   readonly #machineDriver: MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>;
   readonly #outcome = deferred<void>();
 
-  constructor(options: NodeNameClaimerOptions) {
-    const { clock, times } = options;
-    this.#options = options;
+  constructor({ ask, clock, probeName, times }: NodeNameClaimerOptions) {
     this.#machineDriver = new MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>(
       new NodeNameClaim(times),
       clock,
-      (effect) => this.#execute(effect),
+      (effect) => {
+        if (effect.kind === "probeName") probeName();
+        else if (effect.kind === "ask") ask();
+        else if (effect.kind === "free") this.#outcome.resolve();
+        else this.#outcome.reject(new DuplicateNodeError(effect.other));
+      },
       (error) => this.abandon(error),
     );
   }
@@ -54,22 +56,5 @@ export class NodeNameClaimer {
   abandon(error: unknown): void {
     this.#machineDriver.close();
     this.#outcome.reject(error);
-  }
-
-  #execute(effect: NodeNameClaimEffect): void {
-    switch (effect.kind) {
-      case "probeName":
-        this.#options.probeName();
-        return;
-      case "ask":
-        this.#options.ask();
-        return;
-      case "free":
-        this.#outcome.resolve();
-        return;
-      case "taken":
-        this.#outcome.reject(new DuplicateNodeError(effect.other));
-        return;
-    }
   }
 }

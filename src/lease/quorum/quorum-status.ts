@@ -1,6 +1,6 @@
 import type { QuorumCore } from "./core.ts";
 import type { ServerLink } from "./server-link.ts";
-import type { FailingServers, Quorum } from "./types.ts";
+import type { Quorum } from "./types.ts";
 
 /** Returns the quorum status when `reached` servers are usable. */
 export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached: number): Quorum {
@@ -19,7 +19,7 @@ export function quorumOf(core: QuorumCore, links: readonly ServerLink[], reached
   return { reached, needed, keptOut: ends.length, keptOutMs, refusing, slow, connecting, connectFailures };
 }
 
-function refusingOf(links: readonly ServerLink[], maxServers: number): FailingServers | undefined {
+function refusingOf(links: readonly ServerLink[], maxServers: number): Quorum["refusing"] {
   const reasons = links.flatMap(({ failure }) => failure ?? []);
   const servers = Math.min(reasons.length, maxServers);
   return servers <= 0 ? undefined : { servers, reason: [...new Set(reasons)].join("; ") };

@@ -1,5 +1,5 @@
 import type { LeaseSettings } from "../settings.ts";
-import type { SlowServers } from "./types.ts";
+import type { Quorum } from "./types.ts";
 
 /** A server's round trip is the shortest of this many. Replies that a stall has delayed arrive together, so the last is quick. */
 const SAMPLES = 3;
@@ -39,7 +39,7 @@ export class ServerLatency {
     return this.roundTripMs(server) * MIN_ROUND_TRIPS_PER_TTL >= this.#ttlMs;
   }
 
-  describeSlow(servers: number): SlowServers {
+  describeSlow(servers: number): Quorum["slow"] {
     const roundTripMs = Math.round(this.#longestMs);
     return { servers, roundTripMs, advisedTtlMs: roundTripMs * ADVISED_ROUND_TRIPS_PER_TTL };
   }

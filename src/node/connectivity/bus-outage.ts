@@ -1,7 +1,6 @@
-import type { BusConnection } from "../../bus/port.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import type { NodeEvent } from "../../monitor/types.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import type { NodeCore } from "../core.ts";
 import type { Gaps } from "./gaps.ts";
 

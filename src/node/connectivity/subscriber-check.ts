@@ -1,7 +1,7 @@
-import type { NodeCore } from "../core.ts";
 import type { BusConnection } from "../../bus/port.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import { Subjects } from "../../wire/subjects.ts";
+import type { NodeCore } from "../core.ts";
 
 export type Subscribers = "none" | "some" | "silent";
 

@@ -1,6 +1,6 @@
 import { BoundedQueue } from "../../kernel/collections/bounded-queue.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import type { NodeCore } from "../core.ts";
 import { RETRY_MS } from "../strict/limits.ts";
 

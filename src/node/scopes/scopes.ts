@@ -1,4 +1,3 @@
-import type { BusConnection } from "../../bus/port.ts";
 import { InvariantError, LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import type { ResolverRef } from "../../machine/types.ts";

@@ -76,7 +76,8 @@ export class Wait<T> implements DeadlineEntry {
     return this.promise;
   }
 
-  resolve(value: T): void { if (this.#settle()) this.#outcome.resolve(value);
+  resolve(value: T): void {
+    if (this.#settle()) this.#outcome.resolve(value);
   }
 
   reject(error: unknown): void {

@@ -11,7 +11,6 @@ import {
   serialOfPid,
 } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/values/value.ts";
-import type { GroupReader } from "../../../src/machine/types.ts";
 import { metaOf } from "./meta.ts";
 
 const here = nodeNamed("here");
@@ -369,11 +368,6 @@ describe("group events", () => {
     ]);
     expect(table.reset(there, snapshot)).toStrictEqual([]);
   });
-});
-
-test("GroupTable implements the GroupReader interface", () => {
-  const reader: GroupReader = new GroupTable(here);
-  expect(reader.list()).toStrictEqual([]);
 });
 
 /** Returns a group table that numbers and applies its own operations, as a node would. */

@@ -9,7 +9,9 @@ export class Peers {
   readonly #self: NodeId;
   readonly #byId = new Map<NodeId, Peer>();
   readonly #byName = new Map<string, readonly Peer[]>();
-  readonly #tombstones = new Tombstones();
+  /** Records of the most recent incarnations that went down or said goodbye. */
+  readonly #tombstones = new Map<NodeId, Tombstone>();
+  #evictedNonceFloor = 0;
 
   constructor(self: NodeId) {
     this.#self = self;
@@ -32,7 +34,7 @@ export class Peers {
   }
 
   add(peer: Peer): void {
-    this.#tombstones.remove(peer.id);
+    this.#tombstones.delete(peer.id);
     this.#byId.set(peer.id, peer);
     this.#byName.set(peer.name, [...this.named(peer.name), peer]);
   }
@@ -42,12 +44,19 @@ export class Peers {
     const others = this.named(peer.name).filter((other) => other !== peer);
     if (others.length > 0) this.#byName.set(peer.name, others);
     else this.#byName.delete(peer.name);
-    this.#tombstones.add(peer.id, cause, lastNonce, absence);
+    this.addTombstone(peer.id, cause, lastNonce, absence);
   }
 
   /** @param lastNonce the latest nonce issued; only a later one can bring this incarnation back */
-  addTombstone(node: NodeId, cause: NodeDownCause, lastNonce: number): void {
-    this.#tombstones.add(node, cause, lastNonce);
+  addTombstone(node: NodeId, cause: NodeDownCause, lastNonce: number, absence?: Absence): void {
+    this.#tombstones.delete(node);
+    this.#tombstones.set(node, { cause, absence, nonceFloor: lastNonce });
+    for (const [oldest, { nonceFloor }] of this.#tombstones) {
+      if (this.#tombstones.size <= MAX_TOMBSTONES) return;
+      this.#tombstones.delete(oldest);
+      // An evicted node looks like one never met, so its nonce floor must apply to every node without a tombstone.
+      this.#evictedNonceFloor = Math.max(this.#evictedNonceFloor, nonceFloor);
+    }
   }
 
   tombstoneOf(node: NodeId): Tombstone | undefined {
@@ -56,7 +65,7 @@ export class Peers {
 
   /** Returns the highest nonce that is too old to bring `node` up. */
   nonceFloor(node: NodeId): number {
-    return this.#tombstones.floorOf(node);
+    return this.#tombstones.get(node)?.nonceFloor ?? this.#evictedNonceFloor;
   }
 
   /** True if this incarnation may come up: it is not this node, has not left, and has not been replaced. */
@@ -78,40 +87,4 @@ interface Tombstone {
   readonly cause: NodeDownCause;
   readonly absence: Absence | undefined;
   readonly nonceFloor: number;
-}
-
-/** Records of the most recent incarnations that went down or said goodbye. */
-export class Tombstones {
-  readonly #byNode = new Map<NodeId, Tombstone>();
-  #evictedNonceFloor = 0;
-
-  /** @param floor the latest nonce issued; only a later one can bring this incarnation back */
-  add(node: NodeId, cause: NodeDownCause, floor: number, absence?: Absence): void {
-    this.#byNode.delete(node);
-    this.#byNode.set(node, { cause, absence, nonceFloor: floor });
-    if (this.#byNode.size <= MAX_TOMBSTONES) return;
-    for (const [oldest, tombstone] of this.#byNode) {
-      this.#byNode.delete(oldest);
-      // An evicted node looks like one never met, so its nonce floor must apply to every node without a tombstone.
-      this.#evictedNonceFloor = Math.max(this.#evictedNonceFloor, tombstone.nonceFloor);
-      return;
-    }
-  }
-
-  remove(node: NodeId): void {
-    this.#byNode.delete(node);
-  }
-
-  get(node: NodeId): Tombstone | undefined {
-    return this.#byNode.get(node);
-  }
-
-  /** Returns the highest nonce that is too old to bring `node` up. */
-  floorOf(node: NodeId): number {
-    return this.#byNode.get(node)?.nonceFloor ?? this.#evictedNonceFloor;
-  }
-
-  get size(): number {
-    return this.#byNode.size;
-  }
 }

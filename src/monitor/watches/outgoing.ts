@@ -1,10 +1,11 @@
+import { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { addToDigest, removeFromDigest } from "../digest.ts";
 import { CHECKS_AFTER_LAST_WATCH } from "../limits.ts";
 
 /** This node's monitors on one node (possibly itself) and on that node's processes. A target can have several monitors. */
 export class OutgoingWatches {
   readonly nodeMonitors = new Set<number>();
-  readonly #monitors = new Map<number, Set<number>>();
+  readonly #monitors = new SetsByKey<number, number>();
   #digest = 0;
   /** Sequence number of the last exit notification received. */
   seen = 0;
@@ -35,12 +36,9 @@ export class OutgoingWatches {
 
   /** Adds a monitor. Returns true if it is the first on that process. */
   watch(serial: number, monitor: number): boolean {
-    const monitors = this.#monitors.get(serial);
-    if (monitors !== undefined) {
-      monitors.add(monitor);
-      return false;
-    }
-    this.#monitors.set(serial, new Set([monitor]));
+    const isFirst = this.#monitors.get(serial).size === 0;
+    this.#monitors.add(serial, monitor);
+    if (!isFirst) return false;
     this.#digest = addToDigest(this.#digest, serial);
     this.#checksLeft = CHECKS_AFTER_LAST_WATCH;
     return true;
@@ -48,23 +46,21 @@ export class OutgoingWatches {
 
   /** Removes a monitor. Returns true if it was the last on that process. */
   unwatch(serial: number, monitor: number): boolean {
-    const monitors = this.#monitors.get(serial);
-    if (!monitors?.delete(monitor) || monitors.size > 0) return false;
-    this.#forget(serial);
+    if (!this.#monitors.delete(serial, monitor) || this.#monitors.get(serial).size > 0) return false;
+    this.#digest = removeFromDigest(this.#digest, serial);
     return true;
   }
 
   /** Removes and returns the monitors of a process that has exited. */
   takeMonitors(serial: number): Iterable<number> {
-    const monitors = this.#monitors.get(serial);
-    if (monitors === undefined) return [];
-    this.#forget(serial);
+    const monitors = this.#monitors.take(serial);
+    if (monitors.size > 0) this.#digest = removeFromDigest(this.#digest, serial);
     return monitors;
   }
 
   /** Yields the monitors of all watched processes. */
   *processMonitors(): Generator<number> {
-    for (const monitors of this.#monitors.values()) yield* monitors;
+    for (const [, monitors] of this.#monitors.entries()) yield* monitors;
   }
 
   /** True if a checksum should be sent now. A few are still sent after the last watch ends, in case the `unwatch` was lost. */
@@ -73,10 +69,5 @@ export class OutgoingWatches {
     if (this.#checksLeft === 0) return false;
     this.#checksLeft -= 1;
     return true;
-  }
-
-  #forget(serial: number): void {
-    this.#monitors.delete(serial);
-    this.#digest = removeFromDigest(this.#digest, serial);
   }
 }

@@ -1,6 +1,7 @@
 import type { BusConnection } from "../../bus/port.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import { Subjects } from "../../wire/subjects.ts";
+import type { NodeCore } from "../core.ts";
 
 export type Subscribers = "none" | "some" | "silent";
 
@@ -18,7 +19,7 @@ export class SubscriberCheck {
   #foundNone = false;
   #isConclusive = false;
 
-  constructor(connection: BusConnection, subjects: Subjects, deadlines: Deadlines, listenAfterMs: number) {
+  constructor({ connection, deadlines, subjects }: NodeCore, listenAfterMs: number) {
     this.#connection = connection;
     this.#pattern = Subjects.withAnySender(subjects.all);
     this.#listenTimer = new Deadline(deadlines, () => connection.subscribe(this.#pattern));

@@ -16,6 +16,7 @@ import { measureStalls } from "./timeouts.ts";
  *
  * Every node reads all nodes' requests, including each idle node's three renewals per `ttlMs`. A request carries up to 256 names with
  * their metadata, and must fit in `max_payload`. A node that reconnects gives up its names if the entries that it missed are gone.
+ * Entries normally stay for `ttlMs`, but as few as 1,000 to 2,000 stay if the stream has `max_msgs` or has been full.
  * After damage to the stream, new tokens exceed lost ones that no running node knows if the nodes' clocks differ by less than `ttlMs`.
  *
  * @throws InvalidArgumentError if an option is invalid. The message names the option and never contains a password.

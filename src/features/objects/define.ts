@@ -34,6 +34,7 @@ const REQUIRED = ["state", "calls"];
 /**
  * Defines an object type: keyed state, and the calls that change it. `node.host(type)` runs objects of the type, and
  * `node.object(type, key)` calls one from any node.
+ * The name has at most 200 bytes.
  *
  * @throws InvalidArgumentError
  * @example

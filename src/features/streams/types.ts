@@ -29,7 +29,10 @@ export type StreamSource<T> =
 
 /** The options of `streams.spawn`. */
 export interface StreamOptions {
-  /** How long the stream stays without a reader, or `Infinity`. It waits at least 30 s for its first one. Default: 0. */
+  /**
+   * How long the stream stays without a reader, or `Infinity`. It waits at least 30 s for its first one. Default: 0.
+   * A browser's `EventSource` stops resuming after a 502, so a load balancer must skip a server that is stopping.
+   */
   readonly lingerMs?: number | undefined;
   /** How many bytes of its latest items the stream keeps. It always keeps one item. Each counts 32 bytes more. Default: 1 MiB. */
   readonly bufferBytes?: number | undefined;
@@ -51,6 +54,7 @@ export interface Streams {
    * Starts a stream, which reads its source at once. Each item is copied like a message. The source waits while the buffer is full.
    * Only a web stream's bytes and the chunks of a Node.js stream outside object mode are cut to fit. Above `limits.streamBytes`,
    * a stream keeps one item and what its current readers need. A drain waits `limits.callMs` for a closed source's cleanup.
+   * It does not wait for a source whose buffer is full, if the stream has no reader.
    *
    * @throws InvalidArgumentError
    * @throws LimitExceededError over `limits.processes`

@@ -38,6 +38,7 @@ class TypeTable {
 /**
  * Keeps the states of objects in the memory of this process, for tests and single-process programs. Pass the same store to all
  * nodes that share the objects.
+ * Its states do not count towards `limits.objectBytes`.
  */
 export function memoryObjects(): ObjectStore {
   return new MemoryObjects();

@@ -55,6 +55,7 @@ export interface Streams {
    * Only a web stream's bytes and the chunks of a Node.js stream outside object mode are cut to fit. Above `limits.streamBytes`,
    * a stream keeps one item and what its current readers need. A drain waits `limits.callMs` for a closed source's cleanup.
    * It does not wait for a source whose buffer is full, if the stream has no reader.
+   * If a source needs another node's services or singletons, drain the source's node first.
    *
    * @throws InvalidArgumentError
    * @throws LimitExceededError over `limits.processes`

@@ -7,7 +7,7 @@ import { maxHeapBytes } from "../../kernel/memory/heap.ts";
 export interface ServiceLimits {
   /**
    * Maximum size of a request body, also after decompression. The node's `messageBytes` and `metadataBytes` also apply to
-   * messages and metadata. Default: 1 MiB.
+   * messages and metadata. An import of states is exempt, but must arrive within `requestMs`. Default: 1 MiB.
    */
   readonly bodyBytes: number;
   /** Maximum size of a request's headers. Default: 16 KiB. */
@@ -67,7 +67,7 @@ export interface ServiceLimits {
   readonly stallMs: number;
   /**
    * Lifetime of a session's event stream, in milliseconds. The client must then reconnect, which proves that it is alive.
-   * Default: 300,000.
+   * If a client dies unnoticed, its session can thus last for this time plus its `ttlMs`. Default: 300,000.
    */
   readonly streamMs: number;
   /**

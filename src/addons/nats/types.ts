@@ -86,7 +86,7 @@ export interface Intake extends AsyncDisposable {
   /**
    * Unsubscribes, finishes what was received, and flushes the replies. It can be repeated, never rejects, and stops no instance.
    * A feed's reader first waits up to 5 s for a successor, and then up to 30 s for its listener's promises. `node.stop()` waits
-   * for nothing: a feed drops its queue, and logs the number as `discarded`.
+   * for nothing: a feed drops its queue, and logs the number as `discarded`. `connection.drain()` does not wait for that queue either.
    */
   close(): Promise<void>;
 }

@@ -22,6 +22,8 @@ const SCOPE = "rollcall";
  * Returns the option `telemetry` of `startNode`, which reports spans and metrics to OpenTelemetry. Several nodes may share it.
  * Without an SDK, nothing is recorded.
  *
+ * A store's queries appear under an object's `load` or `save` span. Of an object's hooks, only `onStart` has a span.
+ *
  * @throws InvalidArgumentError
  */
 export function openTelemetry(options?: OpenTelemetryOptions): Telemetry {

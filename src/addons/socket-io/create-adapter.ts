@@ -15,6 +15,8 @@ interface Server {
  * With a Socket.IO that lacks what the adapter needs, `new Server()` or `io.adapter()` throws `NotSupportedError`.
  *
  * Data other than events, such as the result of `fetchSockets`, travels as JSON plus binary data. `serverSideEmit` always times out after 5 s.
+ * Just after a socket joins a room, a sender's newer events can overtake its earlier ones. So can its `socketsJoin`, `socketsLeave`
+ * and `disconnectSockets`.
  *
  * With connection state recovery, missed events are replayed after the middlewares, and `socketsJoin`, `socketsLeave` and
  * `disconnectSockets` also apply to disconnected sessions. Events from an unreachable server arrive when it is back. If it can no longer

@@ -40,6 +40,7 @@ const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
  *
  * Starting an object takes one `GET` and one `PUT`. A save takes one `PUT`, or two and a `DELETE` if it changes the alarm. MinIO
  * from before September 2025 needs an extra `GET` per save. With `onAlarm`, each host searches for alarms every 30 s.
+ * Listing states takes one request per key.
  *
  * A deleted object leaves a file of about 200 bytes, so that a late save cannot bring it back. You may delete it a day later.
  * In a split, continuous saves by an object's old owner can delay its start on the new one, because both write the same file.

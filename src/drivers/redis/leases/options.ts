@@ -23,7 +23,7 @@ export interface RedisLeasesOptions {
    * half of `ttlMs`. Redis expires sessions by its wall clock. Default 250.
    *
    * A holder treats its lease as this much shorter. A longer jump usually causes a guard period, but a forward jump under half of
-   * `ttlMs` goes unnoticed.
+   * `ttlMs` goes unnoticed. So set the clock before Redis starts, and with `chronyd`, use `makestep` only at boot.
    */
   readonly serverStepMs?: number | undefined;
   /**

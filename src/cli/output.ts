@@ -4,6 +4,9 @@ import { untilAborted } from "../kernel/time/clock.ts";
 import { escapeText, formatJson, jsonDocument } from "./format-values.ts";
 import { written } from "./standard-streams.ts";
 
+/** A write for each line would cost a system call each, and one for all could exceed the maximum length of a string. */
+const LINES_PER_WRITE = 500;
+
 /** A command's output. Results go to standard output, and everything else to standard error. */
 export class Output {
   readonly #closed = new AbortController();
@@ -68,7 +71,9 @@ export class Output {
 
   /** Prints rows in aligned columns. */
   table(headings: readonly string[], rows: readonly (readonly string[])[]): void {
-    for (const line of tableLines(headings, rows)) this.line(line);
+    const lines = tableLines(headings, rows);
+    for (let at = 0; at < lines.length; at += LINES_PER_WRITE)
+      this.line(lines.slice(at, at + LINES_PER_WRITE).join("\n"));
   }
 
   /** Prints a message for the user on standard error. */
@@ -82,10 +87,16 @@ export function tableLines(
   rows: readonly (readonly string[])[],
 ): readonly string[] {
   const all = [headings, ...rows];
-  const widths = headings.map((_, column) =>
-    all.reduce((most, row) => Math.max(most, [...(row[column] ?? "")].length), 0),
-  );
+  // The last column is not padded, or one long value in it would cost its length in every row.
+  const widths = headings
+    .slice(0, -1)
+    .map((_, column) => all.reduce((most, row) => Math.max(most, widthOf(row[column] ?? "")), 0));
   const padded = (text: string, column: number): string =>
-    text + " ".repeat((widths[column] ?? 0) - [...text].length);
+    column < widths.length ? text + " ".repeat((widths[column] ?? 0) - widthOf(text)) : text;
   return all.map((row) => row.map(padded).join("  ").trimEnd());
+}
+
+/** Counts code points. Only a text with surrogates has fewer than its length. */
+function widthOf(text: string): number {
+  return /[\ud800-\udfff]/.test(text) ? [...text].length : text.length;
 }

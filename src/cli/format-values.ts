@@ -20,16 +20,13 @@ export function formatValue(value: unknown): string {
 
 /** Formats any value as one line of JSON. */
 export function formatJson(value: unknown): string {
-  return escapeText(JSON.stringify(toPlain(value, rootContext())) ?? "null");
+  return escapeText(JSON.stringify(plainOf(value)) ?? "null");
 }
 
 /** Formats a value as indented JSON, for both humans and programs. */
 export function jsonDocument(value: unknown): string {
   // Escape line by line: raw line breaks are only indentation, because JSON escapes those inside strings.
-  return (JSON.stringify(toPlain(value, rootContext()), null, 2) ?? "null")
-    .split("\n")
-    .map(escapeText)
-    .join("\n");
+  return (JSON.stringify(plainOf(value), null, 2) ?? "null").split("\n").map(escapeText).join("\n");
 }
 
 function escaped(character: string): string {
@@ -46,16 +43,18 @@ interface ConvertContext {
 /** Replaces a repeated reference whose expansion would make the output too large. */
 const TOO_LARGE = "(large)";
 
-function rootContext(): ConvertContext {
-  return { parents: [], isRepeat: false, budget: new ExpansionBudget() };
+/** Converts a value with a budget of its own. The result shares no parts. */
+export function plainOf(value: unknown): unknown {
+  return toPlain(value, { parents: [], isRepeat: false, budget: new ExpansionBudget() });
 }
 
 /**
  * Converts a value to JSON-compatible data. Bigints become strings, maps with non-string keys become lists of pairs, and bytes
  * become base64.
  */
-function toPlain(value: unknown, { parents, budget, ...context }: ConvertContext): unknown {
-  if (typeof value === "bigint") return toPlain(String(value), { parents, budget, ...context });
+function toPlain(value: unknown, context: ConvertContext): unknown {
+  const { parents, budget } = context;
+  if (typeof value === "bigint") return toPlain(String(value), context);
   if (typeof value === "string") return context.isRepeat && !budget.hasRoomForText(value) ? TOO_LARGE : value;
   if (typeof value !== "object" || value === null) return value;
   if (parents.includes(value)) return "(circular)";

@@ -1,7 +1,7 @@
 import { displayHostMeta } from "../../api/inside.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
-import { escapeText, formatValue } from "../format-values.ts";
+import { escapeText, formatValue, plainOf } from "../format-values.ts";
 
 export const addGroups: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("groups"))
@@ -12,7 +12,8 @@ export const addGroups: AddCommand = (program, done) => {
       const work = runInCluster(flagsOf(command), {}, async ({ json, output, scope: { groups } }) => {
         const names = group === undefined ? [...groups.list()].sort() : [group];
         const found = names.map((name) => ({ group: name, members: groups.members(name) }));
-        if (json) output.document(found);
+        // Members share equal metadata, which one budget for the whole document would cut off as repetition.
+        if (json) output.document(found.map((each) => ({ ...each, members: each.members.map(plainOf) })));
         else
           output.table(
             ["GROUP", "PID", "META"],

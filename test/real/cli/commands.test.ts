@@ -63,6 +63,15 @@ test("the `names`, `groups` and `whereis` commands print registered names and gr
   worker.exit();
 });
 
+test("`groups --json` prints the metadata of each member, also if many have the same", async () => {
+  const meta = { text: "x".repeat(4_000) };
+  const members = Array.from({ length: 300 }, () => shop.node.spawn());
+  shop.node.groups.join("alike", members, { meta });
+  const { stdout } = await here("groups", "alike", "--json");
+  for (const member of members) member.exit();
+  expect(stdout.split(meta.text).length - 1).toBe(members.length);
+});
+
 test("a CLI command sees only the names and groups of the namespace that it is given", async () => {
   const rooms = await shop.node.scope("rooms");
   const room = shop.node.spawn();

@@ -186,7 +186,7 @@ export class NameTable {
   /** Builds each registration when it is read. Entries are immutable, so later changes do not affect the result. */
   list(prefix = ""): IterableIterator<Registration> {
     // Without `return`, the iterator can continue after a `break`, like that of an array or a Map.
-    return Object.assign(registrationsOf(this.#holders(prefix)), { return: undefined });
+    return Object.defineProperty(registrationsOf(this.#holders(prefix)), "return", { value: undefined });
   }
 
   /** Like `list`, but builds a long list in steps. The table may change between them: the result is that of the last step. */

@@ -117,7 +117,8 @@ export abstract class ServerProcess implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.kill();
-    await rm(this.directory, { recursive: true, force: true });
+    // A child that Redis has forked to rewrite its log outlives the server, and may still create a file.
+    await rm(this.directory, { recursive: true, force: true, maxRetries: 5 });
   }
 
   /** Configures and starts the server. On failure, it removes the process and its directory. */

@@ -177,8 +177,8 @@ export const CALLBACKS: readonly Mutant[] = [
     "strict names: a lease uses the node's local counter as its fencing token",
     [INVARIANT_FENCING_TOKENS_INCREASE],
     880,
-    "src/node/strict/leases.ts",
-    "token: BigInt(token), onLost",
-    "token: BigInt(claim), onLost",
+    "src/node/strict/lease.ts",
+    "BigInt(grant.token)",
+    "BigInt(grant.claim)",
   ),
 ];

@@ -13,7 +13,7 @@ export const HOSTS: readonly Mutant[] = [
   {
     name: "hosts: every host has the same guard id",
     tier: "hosts",
-    edits: [{ file: HOSTED, find: "      run: this.#run,\n", replace: "" }],
+    edits: [{ file: HOSTED, find: ", run: this.#run", replace: "" }],
     detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER],
     seeds: 76,
   },

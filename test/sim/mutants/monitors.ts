@@ -7,8 +7,8 @@ export const MONITORS: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/watches/outgoing.ts",
-        find: "if (!monitors?.delete(monitor) || monitors.size > 0) return false;",
-        replace: "if (!monitors?.delete(monitor)) return false;",
+        find: "if (!this.#monitors.delete(serial, monitor) || this.#monitors.get(serial).size > 0) return false;",
+        replace: "if (this.#monitors.take(serial).size === 0) return false;",
       },
     ],
     detectedBy: ["every monitor fires", "no monitor or watch leaks"],
@@ -19,8 +19,8 @@ export const MONITORS: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/watches/outgoing.ts",
-        find: "monitors.add(monitor);\n      return false;",
-        replace: "return false;",
+        find: "this.#monitors.add(serial, monitor);",
+        replace: "if (isFirst) this.#monitors.add(serial, monitor);",
       },
     ],
     detectedBy: ["every monitor fires", "no monitor or watch leaks"],

@@ -7,8 +7,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: "src/kernel/collections/numbered-log.ts",
-        find: "this.#tail.length < this.#tailOperations",
-        replace: "this.#tail.length <= this.#tailOperations",
+        find: "this.#position % this.#tailOperations",
+        replace: "this.#position % (this.#tailOperations + 1)",
       },
     ],
     detectedBy: [
@@ -23,8 +23,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: "src/kernel/collections/numbered-log.ts",
-        find: "missing < 0 || missing > this.#tail.length",
-        replace: "missing < 0 || missing > this.#tail.length + 1",
+        find: "position < this.floor || position > this.#position",
+        replace: "position < this.floor - 1 || position > this.#position",
       },
     ],
     detectedBy: ["no work is left unfinished", "no machine throws"],
@@ -50,7 +50,11 @@ export const REPLICATION: readonly Mutant[] = [
   {
     name: "the second batch of a log catch-up reply starts one entry too late",
     edits: [
-      { file: "src/replication/replication.ts", find: "first: sent + 1,", replace: "first: sent + 2," },
+      {
+        file: "src/replication/replication.ts",
+        find: "first: upTo + 1,",
+        replace: "first: upTo === after ? upTo + 1 : upTo + 2,",
+      },
     ],
     detectedBy: [
       "all nodes agree on the names",
@@ -109,8 +113,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "if (last) this.#position = upTo;\n    this.#port.applySnapshotPart(entries, last);",
-        replace: "this.#port.applySnapshotPart(entries, last);",
+        find: "if (last) this.#position = upTo;\n    this.#port.applySnapshotPart(this.owner, entries, last);",
+        replace: "this.#port.applySnapshotPart(this.owner, entries, last);",
       },
     ],
     detectedBy: ["no work is left unfinished", "all nodes agree on the names"],

@@ -318,8 +318,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/messaging/addressing.ts",
-        find: 'return reader.members(checkText(to.group, "to.group")).map',
-        replace: 'return reader.localMembers(checkText(to.group, "to.group")).map',
+        find: 'const members = reader.members(checkText(to.group, "to.group"));',
+        replace: 'const members = reader.localMembers(checkText(to.group, "to.group"));',
       },
     ],
     detectedBy: ["a multicall has an outcome per target"],

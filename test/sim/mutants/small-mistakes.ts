@@ -78,8 +78,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/replication/feed.ts",
-        find: "this.#port.reset(arriving.entries);\n    this.#applyBuffered();",
-        replace: "this.#port.reset(arriving.entries);",
+        find: "this.#port.reset(this.owner, arriving.entries);\n    this.#applyBuffered();",
+        replace: "this.#port.reset(this.owner, arriving.entries);",
       },
     ],
     detectedBy: ["no repair runs without message loss"],

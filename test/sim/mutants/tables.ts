@@ -138,8 +138,8 @@ export const TABLES: readonly Mutant[] = [
       },
       {
         file: "src/replication/feed.ts",
-        find: "} else if (position === this.#position && this.#port.differsFrom(digest)) {",
-        replace: "} else if (position < 0 && this.#port.differsFrom(digest)) {",
+        find: "} else if (isComparable && digest !== this.#port.digestOf(this.owner)) {",
+        replace: "} else if (position < 0 && isComparable) {",
       },
     ],
     detectedBy: TABLE_AGREEMENT_RULES,

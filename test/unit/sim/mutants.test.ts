@@ -4,11 +4,12 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { CANARY, MUTANTS } from "../../sim/mutants/all.ts";
-import { bundleMutant } from "../../sim/mutants/bundle.ts";
+import { bundleMutant, mutate } from "../../sim/mutants/bundle.ts";
 import { type DetectionResult, detectMutant } from "../../sim/mutants/detect.ts";
 import { MutantDoesNotApplyError } from "../../sim/mutants/mutant.ts";
 import { errorsOf, summaryOf } from "../../sim/mutants/report.ts";
 import type * as Simulate from "../../sim/mutants/simulate.ts";
+import { SURVIVORS } from "../../sim/mutants/survivors.ts";
 
 describe("mutation testing", () => {
   let folder = "";
@@ -16,6 +17,10 @@ describe("mutation testing", () => {
     folder = await mkdtemp(join(tmpdir(), "rollcall-mutants-"));
   });
   afterAll(() => rm(folder, { recursive: true }));
+
+  test("every injected bug applies to today's source", async () => {
+    for (const mutant of [...MUTANTS, ...SURVIVORS]) expect((await mutate(mutant)).size).toBeGreaterThan(0);
+  });
 
   test("mutation testing fails if the text to replace is missing from the source", async () => {
     const edit = { file: "src/machine/node-machine.ts", find: "there is no such line", replace: "" };

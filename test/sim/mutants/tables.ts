@@ -110,7 +110,7 @@ export const TABLES: readonly Mutant[] = [
         file: "src/replication/replication.ts",
         find: "const feed = this.#feeds.get(from);\n    if (feed === undefined) return;",
         replace:
-          "const feed = this.#feeds.get(from) ?? this.#newFeed(from);\n    this.#feeds.set(from, feed);",
+          "const feed = this.#feeds.get(from) ?? new Feed(from, this, this.#port, this.#fetcher, this.#budgets.held);\n    this.#feeds.set(from, feed);",
       },
     ],
     detectedBy: [...TABLE_AGREEMENT_RULES, "only nodes that are up own names or members"],

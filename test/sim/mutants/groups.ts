@@ -100,7 +100,8 @@ export const GROUPS: readonly Mutant[] = [
         replace: "link(list, list.size === 1 ? undefined : list.last, entry);",
       },
     ],
-    detectedBy: [CONSISTENT_READS_RULE, JOIN_COUNT_RULE],
+    // The list of members is allocated by their count, so the lost one leaves a hole that its reader trips over.
+    detectedBy: ["no machine throws"],
     seeds: 140,
   },
   {

@@ -18,7 +18,7 @@ export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
-/** A method of a node: see `api/went-away.ts`. */
+/** A method of a node: see `wentAway` in `api/launch.ts`. */
 export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
 /** A method of a node: it checks `timeoutMs` and `signal`, and returns the timeout, by default `limits.callMs`. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { withNamespace } from "../../../src/api/lease-namespace.ts";
+import { withNamespace } from "../../../src/api/lease-variables.ts";
 import { namespaceOf } from "../../../src/clients/default-namespace.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
 

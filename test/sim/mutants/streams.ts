@@ -80,7 +80,7 @@ export const STREAMS: readonly Mutant[] = [
     name: "a stream's work does not delay a drain",
     tier: "streams",
     edits: [
-      { file: "src/api/drain-members.ts", find: "streams.hasReaders", replace: "false" },
+      { file: "src/api/features.ts", find: "streams.hasReaders", replace: "false" },
       { file: "src/features/streams/streams.ts", find: "() => this.#runsUserCode", replace: "() => false" },
     ],
     detectedBy: [INVARIANT_DRAIN_WAITS],

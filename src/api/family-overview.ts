@@ -5,20 +5,8 @@ import type { ClusterNode } from "./cluster-node.ts";
 
 const MAX_FAILING_KEYS = 5;
 
-/** A family of `node.singletons`, for operators. Its size does not grow with the number of keys. */
-export interface FamilyView {
-  readonly name: string;
-  readonly strict: boolean;
-  /** How many keys have a candidate, whether or not their job runs. */
-  readonly jobs: number;
-  readonly nodes: readonly { readonly node: NodeId; readonly running: number }[];
-  /** How many jobs have failed and do not run. `failing` has the first of them. */
-  readonly failingCount: number;
-  readonly failing: readonly { readonly key: string; readonly node: NodeId; readonly reason: string }[];
-}
-
-/** Returns all families, sorted by name. */
-export function familiesOf(node: ClusterNode): readonly FamilyView[] {
+/** Returns all families of `node.singletons` for operators, sorted by name. No row grows with the number of keys. */
+export function familiesOf(node: ClusterNode) {
   const groups = [...node.groups.list()].sort(compareText);
   const tallies = new Map<string | undefined, ReturnType<typeof emptyTally>>();
   for (const name of groups.map(familyOfGroup))
@@ -53,6 +41,6 @@ export function familiesOf(node: ClusterNode): readonly FamilyView[] {
 function emptyTally(node: ClusterNode, name: string) {
   const hosts = hostsOf(node, name).sort((a, b) => compareText(a.node, b.node));
   const running = new Map(hosts.map((host) => [host.node, 0]));
-  const failing: FamilyView["failing"][number][] = [];
+  const failing: { key: string; node: NodeId; reason: string }[] = [];
   return { name, strict: hosts.some(({ meta }) => meta.strict), jobs: 0, running, failing };
 }

@@ -12,23 +12,14 @@ import { type CandidateStatus, singletonOfGroup } from "../features/singleton/si
 import { compareText, type NodeId } from "../kernel/ids.ts";
 import { asInternal, UNHOSTED_GROUP } from "../kernel/internal-symbols.ts";
 import { isText } from "../kernel/validation/text.ts";
-import {
-  askNodes,
-  type Coverage,
-  coverageOf,
-  type LatencyView,
-  type MethodView,
-  sumCounters,
-  sumMethods,
-  summarize,
-} from "./call-reports.ts";
+import { askNodes, coverageOf, sumCounters, sumMethods, summarize } from "./call-reports.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { reportTimeoutMs } from "./running-node.ts";
 import type { NodeStats } from "./stats.ts";
 
 /*
  * Reports on objects and singletons for operators, used by the command line, the HTTP API and the doctor. Any node can build
- * them.
+ * them. The schemas of the HTTP API describe the fields.
  */
 
 export interface ObjectTypeView {
@@ -58,79 +49,63 @@ export interface ObjectHostView {
   readonly storeFailure?: StoreFailure;
 }
 
-export interface TypeCallsView extends Coverage {
-  readonly type: string;
-  /** The methods that have been used, the slowest first. */
-  readonly methods: readonly MethodView[];
-  readonly queueWait: LatencyView;
-  readonly saveLatency: LatencyView;
-  /** Calls that were refused, by limit. */
-  readonly refusals: Readonly<Record<string, number>>;
-}
-
-export interface SingletonView {
-  readonly name: string;
-  readonly strict: boolean;
-  /** The nodes that run the singleton: normally one, possibly several after a network split. */
-  readonly running: readonly NodeId[];
-  readonly standingBy: readonly NodeId[];
-  /** The nodes on which `start` or `stop` failed, with the reason. An entry stays until a start succeeds there. */
-  readonly failures: readonly { readonly node: NodeId; readonly reason: string }[];
-}
-
 /** Returns all object types, sorted by name. With `checkStores`, each host also sends a request to its store. */
 export async function objectTypesOf(
   node: ClusterNode,
   { checkStores = false } = {},
 ): Promise<readonly ObjectTypeView[]> {
   const missed = unhostedTypes(node);
-  const groups = node.groups.list().flatMap((group) => {
-    const type = typeOfGroup(group);
-    return type === undefined ? [] : { type, members: node.groups.members(group).filter(hostMetaOf) };
-  });
-  const pids = groups.flatMap(({ members }) => members.map(({ pid }) => pid));
+  const hosted = hostsByType(node);
+  const pids = [...hosted.values()].flat().map(({ pid }) => pid);
   const timeoutMs = reportTimeoutMs(node) + (checkStores ? STORE_CHECK_MS : 0);
   const { replies } = await node.multicall(pids, [REPORT, checkStores], asInternal({ timeoutMs }));
   const reports = new Map(replies.map(({ pid, value }) => [pid, readReport(value)]));
-  const hosted = groups.flatMap(({ members, type }) => {
-    const metas = members.flatMap(({ meta, node: at, pid }) => {
-      const known = hostMetaOf({ meta });
-      return known === undefined ? [] : { ...known, at, report: reports.get(pid) };
-    });
-    const [first] = metas;
-    if (first === undefined) return [];
-    missed.delete(type);
-    const hosts = metas.map(({ at, deployment, isAble, report, shards }) => ({
-      node: at,
-      deployment,
-      ready: isAble,
-      shards: countShards((shard) => hasBit(shards, shard)),
-      active: report?.active ?? null,
-      awaited: report?.awaited ?? { shards: 0, forMs: 0 },
-      failing: report?.failing ?? [],
-      ...(report?.storeFailure === undefined ? {} : { storeFailure: report.storeFailure }),
-    }));
+  return [...new Set([...hosted.keys(), ...missed.keys()])].sort(compareText).map((type) => {
+    const hosts = hosted.get(type) ?? [];
     return {
       type,
-      strict: first.strict,
-      stored: first.isStored,
-      free: countShards((shard) => !metas.some(({ shards }) => hasBit(shards, shard))),
-      hosts: hosts.sort((a, b) => compareText(a.node, b.node)),
-      missedBy: [],
+      strict: hosts[0]?.strict ?? false,
+      stored: hosts[0]?.isStored ?? false,
+      free: countShards((shard) => !hosts.some(({ shards }) => hasBit(shards, shard))),
+      hosts: hosts
+        .map((host) => hostViewOf(host, reports.get(host.pid)))
+        .sort((a, b) => compareText(a.node, b.node)),
+      missedBy: hosts.length > 0 ? [] : (missed.get(type) ?? []),
     };
   });
-  const unhosted = Array.from(missed, ([type, missedBy]) => ({
-    ...{ type, strict: false, stored: false, free: SHARDS, hosts: [] },
-    missedBy,
-  }));
-  return [...hosted, ...unhosted].sort((a, b) => compareText(a.type, b.type));
+}
+
+function hostViewOf(host: ReturnType<typeof hostsOf>[number], report: HostReport | undefined): ObjectHostView {
+  return {
+    node: host.node,
+    deployment: host.deployment,
+    ready: host.isAble,
+    shards: countShards((shard) => hasBit(host.shards, shard)),
+    active: report?.active ?? null,
+    awaited: report?.awaited ?? { shards: 0, forMs: 0 },
+    failing: report?.failing ?? [],
+    ...(report?.storeFailure === undefined ? {} : { storeFailure: report.storeFailure }),
+  };
+}
+
+/** Returns the hosts of each type that has any. */
+export function hostsByType(node: ClusterNode) {
+  const types = node.groups.list().flatMap((group) => typeOfGroup(group) ?? []);
+  const all = types.map((type) => [type, hostsOf(node, type)] as const);
+  return new Map(all.filter(([, hosts]) => hosts.length > 0));
+}
+
+function hostsOf({ groups }: ClusterNode, type: string) {
+  const group = groupOf(type);
+  return (isText(group) ? groups.members(group) : []).flatMap((member) => {
+    const meta = hostMetaOf(member);
+    return meta === undefined ? [] : { ...meta, node: member.node, pid: member.pid };
+  });
 }
 
 /** Sums the calls of an object type over all its hosts. Resolves with undefined if no node hosts the type. */
-export async function callsOfType(node: ClusterNode, type: string): Promise<TypeCallsView | undefined> {
-  const group = groupOf(type);
-  const members = isText(group) ? node.groups.members(group) : [];
-  const hosts = members.filter(hostMetaOf).map((member) => member.node);
+export async function callsOfType(node: ClusterNode, type: string) {
+  const hosts = hostsOf(node, type).map((host) => host.node);
   if (hosts.length === 0) return undefined;
   const reports = await askNodes<NodeStats["objects"]["byType"][string] | null>(node, hosts, {
     kind: "calls",
@@ -152,7 +127,7 @@ export async function callsOfType(node: ClusterNode, type: string): Promise<Type
 export function singletonsOf(
   { groups }: Pick<ClusterNode, "groups">,
   { withFamilies = false } = {},
-): readonly SingletonView[] {
+) {
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];

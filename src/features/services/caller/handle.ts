@@ -4,7 +4,8 @@ import { uncapTimeout } from "../../../kernel/time/clock.ts";
 import type { WaitOptions } from "../../../runtime/waiting/waits.ts";
 import { hasDefinition, kindOf } from "../define.ts";
 import type { AnyServiceType, ServiceContext } from "../types.ts";
-import type { Invocation, ServiceClient } from "./client.ts";
+import type { ServiceClient } from "./client.ts";
+import type { Invocation } from "./service-call.ts";
 
 interface HandleSettings extends Pick<Invocation, "service" | "key" | "meta" | "parent"> {
   readonly type: AnyServiceType;

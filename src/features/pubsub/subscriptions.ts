@@ -9,7 +9,7 @@ export interface Subscriber {
 }
 
 /** The subscriptions of one topic, in the order in which they were made. It stays empty once the last one has ended. */
-export interface TopicSubscriptions<S> extends Iterable<S> {
+export interface TopicSubscriptions extends Iterable<Subscriber> {
   readonly size: number;
   /** True if they subscribe to a prefix, and so need the topic of each message. */
   readonly isPrefix?: boolean;
@@ -19,76 +19,43 @@ export interface TopicSubscriptions<S> extends Iterable<S> {
 }
 
 /** Most topics belong to one user, and a Set for each would cost memory, and cache misses at every message. */
-export class TopicEntry<S extends Subscriber> implements TopicSubscriptions<S> {
-  only: S | undefined;
-  all: Set<S> | undefined;
+export class TopicEntry implements TopicSubscriptions {
+  #only: Subscriber | undefined;
+  #all: Set<Subscriber> | undefined;
   process: LocalProcess | undefined;
   read: Subscriber["read"] | undefined;
 
   constructor(
     readonly topic: string,
-    first: S | undefined,
+    first: Subscriber | undefined,
     readonly isPrefix = false,
   ) {
-    this.setOnly(first);
+    this.#setOnly(first);
   }
 
-  setOnly(only: S | undefined): void {
-    this.only = only;
+  get size(): number {
+    return this.#all?.size ?? (this.#only === undefined ? 0 : 1);
+  }
+
+  [Symbol.iterator](): Iterator<Subscriber> {
+    return (this.#all ?? (this.#only === undefined ? [] : [this.#only])).values();
+  }
+
+  add(subscriber: Subscriber): void {
+    this.#all = (this.#all ?? new Set(this)).add(subscriber);
+    this.#setOnly(undefined);
+  }
+
+  delete(subscriber: Subscriber): void {
+    if (this.#only === subscriber) this.#setOnly(undefined);
+    else this.#all?.delete(subscriber);
+  }
+
+  #setOnly(only: Subscriber | undefined): void {
+    this.#only = only;
     this.process = only?.process;
     this.read = only?.read;
   }
-
-  get size(): number {
-    return this.all?.size ?? (this.only === undefined ? 0 : 1);
-  }
-
-  [Symbol.iterator](): Iterator<S> {
-    return (this.all ?? (this.only === undefined ? [] : [this.only])).values();
-  }
 }
 
-export const NO_SUBSCRIPTIONS: TopicSubscriptions<never> = new TopicEntry<never>("", undefined);
-
-/** This node's subscriptions by topic. */
-export class Subscriptions<S extends Subscriber> {
-  readonly #byTopic = new Map<string, TopicEntry<S>>();
-  #size = 0;
-
-  constructor(private readonly isPrefix = false) {}
-
-  get size(): number {
-    return this.#size;
-  }
-
-  get topics(): readonly string[] {
-    return [...this.#byTopic.keys()];
-  }
-
-  of(topic: string): TopicSubscriptions<S> {
-    return this.#byTopic.get(topic) ?? NO_SUBSCRIPTIONS;
-  }
-
-  /** @returns true if this is the topic's first subscription */
-  add(topic: string, subscription: S): boolean {
-    this.#size += 1;
-    const entry = this.#byTopic.get(topic);
-    if (entry === undefined) {
-      this.#byTopic.set(topic, new TopicEntry(topic, subscription, this.isPrefix));
-      return true;
-    }
-    entry.all = (entry.all ?? new Set(entry)).add(subscription);
-    entry.setOnly(undefined);
-    return false;
-  }
-
-  /** @returns true if this was the topic's last subscription */
-  remove(topic: string, subscription: S): boolean {
-    const entry = this.#byTopic.get(topic);
-    if (entry === undefined) return false;
-    if (entry.only === subscription) entry.setOnly(undefined);
-    else if (entry.all?.delete(subscription) !== true) return false;
-    this.#size -= 1;
-    return entry.size === 0 && this.#byTopic.delete(topic);
-  }
-}
+export const NO_SUBSCRIPTIONS: TopicSubscriptions = new TopicEntry("", undefined);

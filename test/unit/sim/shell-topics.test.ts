@@ -2,7 +2,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { NodeTopics } from "../../../src/features/pubsub/node-topics.ts";
-import { Subscriptions } from "../../../src/features/pubsub/subscriptions.ts";
+import { TableRoute } from "../../../src/features/pubsub/table-route.ts";
 import type { Listener } from "../../../src/features/pubsub/types.ts";
 import { GroupMessaging } from "../../../src/node/messaging/group-messaging.ts";
 import { LocalProcess } from "../../../src/runtime/processes/process.ts";
@@ -133,16 +133,16 @@ describe("simulator detects pub/sub bugs", () => {
   });
 
   test("simulator detects a broadcast that skips one subscriber", async () => {
-    const { of } = Subscriptions.prototype;
-    vi.spyOn(Subscriptions.prototype, "of").mockImplementation(function (this: Subscriptions<never>, topic) {
+    const { of } = NodeTopics.prototype;
+    vi.spyOn(NodeTopics.prototype, "of").mockImplementation(function (this: NodeTopics, topic) {
       return new Set([...of.call(this, topic)].slice(1));
     });
     expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost without faults");
   });
 
   test("simulator detects a broadcast delivered to another topic's subscribers", async () => {
-    const { of } = Subscriptions.prototype;
-    vi.spyOn(Subscriptions.prototype, "of").mockImplementation(function (this: Subscriptions<never>, topic) {
+    const { of } = NodeTopics.prototype;
+    vi.spyOn(NodeTopics.prototype, "of").mockImplementation(function (this: NodeTopics, topic) {
       return new Set([...of.call(this, topic), ...of.call(this, topic === "hall" ? "room" : "hall")]);
     });
     const hall: Operations = [0, 1].map((node) => ({
@@ -183,14 +183,7 @@ describe("simulator detects pub/sub bugs", () => {
   });
 
   test("simulator detects a node that still advertises a topic without subscribers", async () => {
-    const { remove } = Subscriptions.prototype;
-    vi.spyOn(Subscriptions.prototype, "remove").mockImplementation(function (
-      this: Subscriptions<never>,
-      ...what
-    ) {
-      remove.apply(this, what);
-      return false;
-    });
+    vi.spyOn(TableRoute.prototype, "remove").mockImplementation(() => {});
     const operations: Operations = [
       { kind: "subscribe", atMs: 3_000, node: 0, ...room, as: "process" },
       { kind: "subscribe", atMs: 3_000, node: 0, process: 1, topic: "hall", as: "process" },

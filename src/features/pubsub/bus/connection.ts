@@ -41,12 +41,13 @@ interface Listener extends Required<Pick<BusConnectOptions, "onMessage" | "onRef
  */
 export class TopicConnection {
   readonly isShared: boolean;
+  /** Undefined until it has been opened. */
+  bus: BusConnection | undefined;
   /** Why the last attempt to open it has failed. Undefined once it is open. */
   failure: { readonly cause: unknown } | undefined;
   readonly #parts: NodeParts;
   readonly #listener: Listener;
   readonly #closing = new AbortController();
-  #current: BusConnection | undefined;
   /** The epochs of connections that have closed for good. Peers drop frames with a lower epoch than they have seen. */
   #pastEpochs = 0;
   #opening: Promise<void> | undefined;
@@ -59,33 +60,28 @@ export class TopicConnection {
     this.#parts = parts;
     this.#listener = listener;
     this.isShared = parts.connection.connectAgain === undefined;
-    if (this.isShared) this.#current = parts.connection;
+    if (this.isShared) this.bus = parts.connection;
   }
 
   get connected(): boolean {
-    return this.#current?.connected === true;
+    return this.bus?.connected === true;
   }
 
   get epoch(): number {
-    return this.#pastEpochs + (this.#current?.epoch ?? 0);
+    return this.#pastEpochs + (this.bus?.epoch ?? 0);
   }
 
   get maxPayload(): number {
-    return (this.#current ?? this.#parts.connection).maxPayload;
-  }
-
-  /** Undefined until it has been opened. */
-  get bus(): BusConnection | undefined {
-    return this.#current;
+    return (this.bus ?? this.#parts.connection).maxPayload;
   }
 
   flush(): Promise<void> {
-    return this.#current?.flush() ?? Promise.reject(new BusClosedError("The bus is not connected."));
+    return this.bus?.flush() ?? Promise.reject(new BusClosedError("The bus is not connected."));
   }
 
   /** Does nothing if the connection exists, or is being opened. */
   open(): void {
-    if (this.#current !== undefined || !this.#parts.connection.connected) return;
+    if (this.bus !== undefined || !this.#parts.connection.connected) return;
     this.#opening ??= this.#open().finally(() => {
       this.#opening = undefined;
     });
@@ -107,7 +103,7 @@ export class TopicConnection {
 
   /** Changes to another server if this one has frozen. The node's failure detection watches only its own connection. */
   checkServer(): void {
-    if (!this.isShared) this.#current?.failOverIfSilent?.(SILENT_MS);
+    if (!this.isShared) this.bus?.failOverIfSilent?.(SILENT_MS);
   }
 
   /** Calls `sendRest` once the connection is open or has failed to open, then closes it. Never rejects. */
@@ -118,7 +114,7 @@ export class TopicConnection {
     this.#closing.abort();
     await this.#opening;
     if (hasMessages) await this.#awaitBacklog();
-    if (!this.isShared) await this.#current?.close().catch(() => undefined);
+    if (!this.isShared) await this.bus?.close().catch(() => undefined);
   }
 
   async #awaitBacklog(): Promise<void> {
@@ -134,9 +130,9 @@ export class TopicConnection {
   async #open(): Promise<void> {
     const { connection, core, runQueue } = this.#parts;
     const { signal } = this.#closing;
-    const throttle = new ReadThrottle(core, { readLater: () => this.#current?.readLater?.() });
+    const throttle = new ReadThrottle(core, { readLater: () => this.bus?.readLater?.() });
     try {
-      this.#current = await connection.connectAgain?.({
+      this.bus = await connection.connectAgain?.({
         // Not a node id, so that its disconnect advisory is not taken for the node's.
         clientName: `${core.self} topics`,
         signal,
@@ -195,7 +191,7 @@ export class TopicConnection {
       case "closed":
         // Its login was refused for too long. The node is still connected, so the next tick dials again.
         this.#pastEpochs = this.epoch;
-        this.#current = undefined;
+        this.bus = undefined;
         this.#refusal = undefined;
         break;
       default:

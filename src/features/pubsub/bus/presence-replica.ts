@@ -322,7 +322,7 @@ export class PresenceReplica {
     serials: Iterable<number>,
     ask: Ask,
   ): void {
-    const { group } = topic;
+    const empty = emptyChange(topic.group);
     let before = from;
     let members: Change["members"][number][] = [];
     let bytes = 0;
@@ -330,30 +330,14 @@ export class PresenceReplica {
       if (bytes >= FULL_MESSAGE_BYTES || members.length === MAX_MEMBERS_PER_MESSAGE) {
         // A version of its own, so that the loss of any message shows as a gap.
         const version = ++this.#lastVersion;
-        this.#port.send(to, {
-          kind: "change",
-          group,
-          before,
-          version,
-          members,
-          hasMore: true,
-          ask: "nothing",
-        });
+        this.#port.send(to, { ...empty, before, version, members, hasMore: true });
         [before, members, bytes] = [version, [], 0];
       }
       const meta = topic.members.get(serial);
       members.push({ serial, meta });
       bytes += meta?.size ?? 0;
     }
-    this.#port.send(to, {
-      kind: "change",
-      group,
-      before,
-      version: topic.version,
-      members,
-      hasMore: false,
-      ask,
-    });
+    this.#port.send(to, { ...empty, before, version: topic.version, members, ask });
   }
 
   #scheduleOnce(key: string, send: () => void): void {

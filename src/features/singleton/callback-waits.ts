@@ -80,10 +80,9 @@ export async function awaitCallback<R>(
 export async function abandonAfterFailure(
   { core, log, member, name, settings }: CallbackOwner,
   started: Promise<void>,
-  run: Pick<SingletonRun<unknown>, "failure">,
-  stopping: AbortSignal,
+  run: Pick<SingletonRun<unknown>, "failure" | "signal">,
 ): Promise<void> {
-  await untilAborted(stopping, started);
+  await untilAborted(run.signal, started);
   if (run.failure === undefined) return started;
   const waitEnded = new AbortController();
   const endOfWait = untilAborted(member.signal, untilAborted(waitEnded.signal, started));

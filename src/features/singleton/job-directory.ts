@@ -4,6 +4,7 @@ import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import { invariant } from "../../kernel/errors/errors.ts";
 import { isPid, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { SINGLETON_GROUP_PREFIX } from "../../kernel/internal-symbols.ts";
 import type { Clock, IdleUntil } from "../../kernel/time/clock.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { GroupReader } from "../../machine/types.ts";
@@ -13,7 +14,6 @@ import type { ScopedName } from "../../node/strict/key.ts";
 import type { EventStreams } from "../../runtime/watches/event-streams.ts";
 import {
   type CandidateStatus,
-  GROUP_PREFIX,
   groupOf,
   isAvailable,
   isCandidateStatus,
@@ -52,7 +52,7 @@ export class SingletonDirectory implements JobDirectory {
     this.#streams = scope.groups.streams;
     this.#nameStreams = scope.names.streams;
     this.#clock = core.clock;
-    this.#groups = reader.indexPrefix(GROUP_PREFIX);
+    this.#groups = reader.indexPrefix(SINGLETON_GROUP_PREFIX);
   }
 
   get isStoppingHere(): boolean {
@@ -107,7 +107,7 @@ export class SingletonDirectory implements JobDirectory {
   }
 
   watchFamily(family: string, onChange: (key: string) => void): () => void {
-    const prefix = `${GROUP_PREFIX}${family}:`;
+    const prefix = `${SINGLETON_GROUP_PREFIX}${family}:`;
     const push = (event: GroupEvent): void => {
       if ("group" in event) onChange(event.group.slice(prefix.length));
     };

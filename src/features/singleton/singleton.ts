@@ -9,7 +9,6 @@ import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { Random } from "../../kernel/random.ts";
 import type { JobState } from "../../kernel/telemetry/job-stats.ts";
 import { monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
-import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
@@ -74,11 +73,9 @@ export class Candidate<T> implements Singleton {
     printAs(Candidate, "Singleton", (singleton) => ({ name: singleton.#name, runsHere: singleton.runsHere }));
   }
 
-  readonly #node: ClusterNode;
   readonly #core: NodeCore;
   readonly #name: string;
   readonly #start: (role: SingletonRole<T>) => Started<T>;
-  readonly #strict: boolean;
   readonly #context: CandidateContext;
   /** The process that represents this node in the singleton's group, and serves the handover state to the next holder. */
   readonly #member: Process;
@@ -103,11 +100,9 @@ export class Candidate<T> implements Singleton {
   ) {
     const { core, node } = context;
     const { strict } = settings;
-    this.#node = node;
     this.#core = core;
     this.#name = name;
     this.#start = start;
-    this.#strict = strict;
     this.#context = context;
     this.#status = { strict, runs: false, hands: false, failed: undefined, ...ofFamily };
     this.#failures = ofFamily?.failures ?? 0;
@@ -164,11 +159,12 @@ export class Candidate<T> implements Singleton {
   }
 
   get holder(): Pid | undefined {
-    return this.#strict ? strictHolderOf(this.#node, this.#name) : this.#node.names.whereis(this.#name)?.pid;
+    const { node } = this.#context;
+    return this.#status.strict ? strictHolderOf(node, this.#name) : node.names.whereis(this.#name)?.pid;
   }
 
   ready(options?: WaitingOptions): Promise<void> {
-    return this.#context.untilRunning(this.#name, this.#strict, options);
+    return this.#context.untilRunning(this.#name, this.#status.strict, options);
   }
 
   leave(): Promise<void> {
@@ -226,11 +222,8 @@ export class Candidate<T> implements Singleton {
     const { signal } = this.#leaving;
     let role: SingletonRun<T> | undefined;
     try {
-      const stopping = new AbortController();
-      role = new SingletonRun<T>(this.#core, this.#name, stopping.signal, () =>
-        abortInEmptyContext(stopping),
-      );
-      await this.#acquireAndRun(role, stopping);
+      role = new SingletonRun<T>(this.#core, this.#name);
+      await this.#acquireAndRun(role);
       this.#failures = 0;
     } catch (error) {
       // A draining node gets no names. It stays listed until it is replaced, so that the holder and the senders keep waiting.
@@ -282,9 +275,8 @@ export class Candidate<T> implements Singleton {
   }
 
   /** Waits for the name, and runs the job while the name is held. @throws the error of `start` or `stop` */
-  async #acquireAndRun(role: SingletonRun<T>, stopping: AbortController): Promise<void> {
-    const end = (): void => abortInEmptyContext(stopping);
-    const { process } = role;
+  async #acquireAndRun(role: SingletonRun<T>): Promise<void> {
+    const { end, process } = role;
     // Abort as soon as the process exits, without waiting until the other nodes have been notified.
     process.onEnd((discardReason) => role.processEnded(discardReason));
     const leave = (): void => {
@@ -299,15 +291,15 @@ export class Candidate<T> implements Singleton {
     try {
       const hold = await acquireName(this.#context, {
         name: this.#name,
-        strict: this.#strict,
+        strict: this.#status.strict,
         process,
         ticket: this.#ticket(),
         leaving: this.#leaving.signal,
-        stopping: stopping.signal,
+        stopping: role.signal,
       });
       hold.lost.addEventListener("abort", end, { once: true });
       this.#leaving.signal.addEventListener("abort", leave, { once: true });
-      await this.#runAndRelease(hold, stopping, role);
+      await this.#runAndRelease(hold, role);
       if (role.failure !== undefined) throw role.failure.error;
       await this.#handover.awaitSuccessor(this.leaving.aborted);
     } finally {
@@ -319,21 +311,21 @@ export class Candidate<T> implements Singleton {
   }
 
   /** Publishes each phase of a run, so that senders hold their messages while the job cannot take them. */
-  async #runAndRelease(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
+  async #runAndRelease(hold: HeldName, role: SingletonRun<T>): Promise<void> {
     const { lease, lost } = hold;
     const onLost = (): void => this.#updateStatus({ pid: undefined });
     this.#updateStatus({ pid: role.process.pid, stops: false, ...(lease && { token: Number(lease.token) }) });
     lost.addEventListener("abort", onLost);
-    stopping.signal.addEventListener("abort", () => {
+    role.signal.addEventListener("abort", () => {
       const details = role.failure && { singleton: this.#name, ...role.failure };
       if (details !== undefined) this.#owner.log.warn(details, RUN_FAILED_WARNING, undefined, this.#name);
       this.#updateStatus({ runs: false, stops: true });
       this.#context.receiver.stopJob(role.process, this.#name, role.takeRouted());
       if (this.#core.drainDeadline.isSet) this.#messagesReturned = this.#context.receiver.awaitLateMessages();
     });
-    if (lost.aborted || this.#leaving.signal.aborted) abortInEmptyContext(stopping);
+    if (lost.aborted || this.#leaving.signal.aborted) role.end();
     try {
-      await this.#run(hold, stopping, role);
+      await this.#run(hold, role);
     } finally {
       // Until the lease servers know of the release, a lookup still finds this process.
       lost.removeEventListener("abort", onLost);
@@ -342,10 +334,10 @@ export class Candidate<T> implements Singleton {
     }
   }
 
-  async #run(hold: HeldName, stopping: AbortController, role: SingletonRun<T>): Promise<void> {
+  async #run(hold: HeldName, role: SingletonRun<T>): Promise<void> {
     const { counts, drainDeadline } = this.#core;
     const { directory, log } = this.#context;
-    const started = await this.#startJob(hold, stopping, role);
+    const started = await this.#startJob(hold, role);
     if (started === undefined) return;
     let state = started.unusedState;
     const hasFailedInStart = role.failure !== undefined;
@@ -357,14 +349,14 @@ export class Candidate<T> implements Singleton {
     // Do not hand over after losing the name: the next holder may have started already.
     const canHandOver = (): boolean => why() === "left" || why() === "failed";
     if (!hasFailedInStart && this.#status.failedState) this.#updateStatus({ failedState: undefined });
-    this.#updateStatus({ failed: undefined, runs: !stopping.signal.aborted });
+    this.#updateStatus({ failed: undefined, runs: !role.signal.aborted });
     this.#running = hold;
     counts.singletonsRunning += 1;
     const details = { singleton: this.#name, pid: role.process.pid };
     log.info(details, "A singleton has started on this node.");
     try {
       const beganAtMs = monotonicNow(this.#core.clock);
-      await untilAborted(stopping.signal);
+      await untilAborted(role.signal);
       if (monotonicNow(this.#core.clock) - beganAtMs >= STABLE_RUN_MS) this.#failures = 0;
       directory.stopping += 1;
       if (this.#leaving.signal.aborted) log.info(details, "A singleton is leaving this node.");
@@ -391,10 +383,9 @@ export class Candidate<T> implements Singleton {
    */
   async #startJob(
     hold: HeldName,
-    stopping: AbortController,
     role: SingletonRun<T>,
   ): Promise<{ readonly unusedState: Value | undefined } | undefined> {
-    const { signal } = stopping;
+    const { signal } = role;
     const { lease, lost } = hold;
     // A family's job takes its backoff from node to node, and so its count.
     const failedState =
@@ -425,13 +416,13 @@ export class Candidate<T> implements Singleton {
         signal.aborted ||
         this.#status.family !== undefined ||
         this.#others().some(({ meta }) => meta?.failed === undefined);
-      const work = abandonAfterFailure(this.#owner, started, role, signal);
+      const work = abandonAfterFailure(this.#owner, started, role);
       await awaitCallback(this.#owner, "start", work, hold, mayGiveUp);
       hasStarted = true;
       return { unusedState: signal.aborted ? state : undefined };
     } finally {
       if (!hasStarted) {
-        abortInEmptyContext(stopping);
+        role.end();
         // An abandoned `start` may still succeed, and must then be stopped. That may close a client which the next run shares.
         const stopLate = () => role.stop("lost").finally(() => this.#context.runs.get(this.#name)?.restart());
         started

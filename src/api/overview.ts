@@ -1,11 +1,5 @@
 import { groupOf, hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
-import {
-  type FailingObject,
-  type HostReport,
-  readReport,
-  STORE_CHECK_MS,
-  type StoreFailure,
-} from "../features/objects/host-report.ts";
+import { type HostReport, readReport, STORE_CHECK_MS } from "../features/objects/host-report.ts";
 import { REPORT } from "../features/objects/messages.ts";
 import { hasBit, SHARDS } from "../features/objects/shards.ts";
 import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton-group.ts";
@@ -22,38 +16,11 @@ import type { NodeStats } from "./stats.ts";
  * them. The schemas of the HTTP API describe the fields.
  */
 
-export interface ObjectTypeView {
-  readonly type: string;
-  readonly strict: boolean;
-  /** Whether states are kept in a store. */
-  readonly stored: boolean;
-  /** The number of shards without an owner, because none of their objects has been called. */
-  readonly free: number;
-  /** Empty if nodes have called objects of this type but no node hosts it. */
-  readonly hosts: readonly ObjectHostView[];
-  /** Nodes whose recent calls to this type failed because no node hosts it. */
-  readonly missedBy: readonly NodeId[];
-}
+export type ObjectTypeView = Awaited<ReturnType<typeof objectTypesOf>>[number];
+export type ObjectHostView = ReturnType<typeof hostViewOf>;
 
-export interface ObjectHostView {
-  readonly node: NodeId;
-  readonly deployment: number;
-  /** False while the host is leaving, waits for its store's first answer, or cannot get the leases of strict objects. */
-  readonly ready: boolean;
-  readonly shards: number;
-  /** The number of active objects. Null if the host did not reply. */
-  readonly active: number | null;
-  readonly awaited: HostReport["awaited"];
-  readonly failing: readonly FailingObject[];
-  /** Only with `checkStores`: why this host's store does not work. */
-  readonly storeFailure?: StoreFailure;
-}
-
-/** Returns all object types, sorted by name. With `checkStores`, each host also sends a request to its store. */
-export async function objectTypesOf(
-  node: ClusterNode,
-  { checkStores = false } = {},
-): Promise<readonly ObjectTypeView[]> {
+/** Returns all object types, sorted by name. With `checkStores`, each host tries its store, and may have a `storeFailure`. */
+export async function objectTypesOf(node: ClusterNode, { checkStores = false } = {}) {
   const missed = unhostedTypes(node);
   const hosted = hostsByType(node);
   const pids = [...hosted.values()].flat().map(({ pid }) => pid);
@@ -66,6 +33,7 @@ export async function objectTypesOf(
       type,
       strict: hosts[0]?.strict ?? false,
       stored: hosts[0]?.isStored ?? false,
+      // A shard has no owner until one of its objects is called.
       free: countShards((shard) => !hosts.some(({ shards }) => hasBit(shards, shard))),
       hosts: hosts
         .map((host) => hostViewOf(host, reports.get(host.pid)))
@@ -75,10 +43,11 @@ export async function objectTypesOf(
   });
 }
 
-function hostViewOf(host: ReturnType<typeof hostsOf>[number], report: HostReport | undefined): ObjectHostView {
+function hostViewOf(host: ReturnType<typeof hostsOf>[number], report: HostReport | undefined) {
   return {
     node: host.node,
     deployment: host.deployment,
+    // False while the host is leaving, waits for its store's first answer, or cannot get the leases of strict objects.
     ready: host.isAble,
     shards: countShards((shard) => hasBit(host.shards, shard)),
     active: report?.active ?? null,
@@ -124,10 +93,7 @@ export async function callsOfType(node: ClusterNode, type: string) {
 }
 
 /** Returns the singletons sorted by name. The jobs of families are included only with `withFamilies`. */
-export function singletonsOf(
-  { groups }: Pick<ClusterNode, "groups">,
-  { withFamilies = false } = {},
-) {
+export function singletonsOf({ groups }: Pick<ClusterNode, "groups">, { withFamilies = false } = {}) {
   const views = groups.list().flatMap((group) => {
     const name = singletonOfGroup(group);
     if (name === undefined) return [];

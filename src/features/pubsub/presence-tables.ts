@@ -1,4 +1,5 @@
 import type { RollcallError } from "../../kernel/errors/errors.ts";
+import type { Pid } from "../../kernel/ids.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { WatchIterator } from "../../runtime/types.ts";
 import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
@@ -144,24 +145,18 @@ class TopicTable implements Watcher<MemberEvent> {
 
   push(event: MemberEvent): void {
     if (!("member" in event)) return;
-    const { member } = event;
-    const before = this.table.set(
-      member.pid,
-      event.kind === "left" ? undefined : new ProcessPresences(member),
-    );
-    if (this.isWatched) this.#recordChange(member.pid, before);
-    else if (this.table.isEmpty) this.#onUsageChange();
+    const isFirst = this.#changes.isEmpty;
+    this.#set(event.member.pid, event.kind === "left" ? undefined : event.member);
+    // Batch all changes of one step into one diff, because a node that goes down can remove thousands of entries.
+    if (this.isWatched && isFirst) this.#store.whenIdle(() => this.flush());
+    else if (!this.isWatched && this.table.isEmpty) this.#onUsageChange();
   }
 
   /** Reconciles the table with the group, to apply missed changes. @param members all current members */
   catchUp(members: readonly PresenceMember[]): void {
     this.isInSync = true;
     const present = new Map(members.map((member) => [member.pid, member]));
-    for (const pid of new Set([...this.table.pids, ...present.keys()])) {
-      const member = present.get(pid);
-      const before = this.table.set(pid, member === undefined ? undefined : new ProcessPresences(member));
-      if (this.isWatched) this.#changes.note(pid, before);
-    }
+    for (const pid of new Set([...this.table.pids, ...present.keys()])) this.#set(pid, present.get(pid));
     this.flush();
     if (!this.isWatched && this.table.isEmpty) this.#onUsageChange();
   }
@@ -178,11 +173,9 @@ class TopicTable implements Watcher<MemberEvent> {
     this.streams.close(error);
   }
 
-  #recordChange(...change: Parameters<PresenceChanges["note"]>): void {
-    const isFirst = this.#changes.isEmpty;
-    this.#changes.note(...change);
-    // Batch all changes of one step into one diff, because a node that goes down can remove thousands of entries.
-    if (isFirst) this.#store.whenIdle(() => this.flush());
+  #set(pid: Pid, member: PresenceMember | undefined): void {
+    const before = this.table.set(pid, member && new ProcessPresences(member));
+    if (this.isWatched) this.#changes.note(pid, before);
   }
 }
 

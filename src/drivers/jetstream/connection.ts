@@ -344,11 +344,10 @@ export class JetstreamConnection {
 
   #onStatusMessage(message: Msg): void {
     // Flow control: the server waits for a reply before it sends more. If its request was lost, a heartbeat carries the subject.
-    const stalled = message.headers?.get("Nats-Consumer-Stalled");
-    if (message.reply !== undefined && message.reply !== "") this.#client.publish(message.reply);
-    else if (stalled !== undefined && stalled !== "") this.#client.publish(stalled);
+    const replyTo = message.reply || message.headers?.get("Nats-Consumer-Stalled");
+    if (replyTo) this.#client.publish(replyTo);
     const last = message.headers?.get("Nats-Last-Consumer");
-    if (last !== undefined && last !== "" && Number(last) !== this.#lastDelivered) {
+    if (last && Number(last) !== this.#lastDelivered) {
       this.fail("the end of the log was lost in transit");
     } else if (
       this.#lastMessageMs - (this.#waitingSinceMs ?? this.#lastMessageMs) >

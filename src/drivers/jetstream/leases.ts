@@ -1,12 +1,6 @@
-import { randomId } from "../../kernel/random.ts";
-import { handlersOf } from "../../lease/link.ts";
-import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../../lease/port.ts";
-import type { LeaseSettings } from "../../lease/settings.ts";
-import { SILENCE_TIMEOUT_MS } from "./limits.ts";
+import type { LeaseStore } from "../../lease/port.ts";
 import { JetstreamLink } from "./link.ts";
-import type { JetstreamLeasesSettings } from "./options.ts";
 import { checkJetstreamLeases, type JetstreamLeasesOptions } from "./options.ts";
-import { measureStalls } from "./timeouts.ts";
 
 /**
  * Creates a lease store that uses a NATS JetStream stream. Use it if you have a NATS cluster and no Redis. The stream is
@@ -24,53 +18,11 @@ import { measureStalls } from "./timeouts.ts";
 export function jetstreamLeases(options: JetstreamLeasesOptions = {}): LeaseStore {
   const settings = checkJetstreamLeases(options);
   const inNamespace = (bucket: string) => jetstreamLeases({ ...options, bucket });
-  return new JetstreamLeaseStore(settings, options.bucket === undefined ? inNamespace : undefined);
-}
-
-/** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
-const LAYOUT = 3;
-
-/** The stream counts as a single lease server, however many NATS servers replicate it. */
-const SERVER_INDEX = 0;
-
-class JetstreamLeaseStore implements LeaseStore {
-  readonly kind = "jetstream";
-  readonly servers: readonly string[];
-  readonly settings: LeaseSettings;
-  readonly inNamespace: LeaseStore["inNamespace"];
-  readonly #jetstream: JetstreamLeasesSettings;
-
-  constructor(settings: JetstreamLeasesSettings, inNamespace?: LeaseStore["inNamespace"]) {
-    this.inNamespace = inNamespace;
-    this.#jetstream = settings;
-    this.settings = settings.lease;
-    this.servers = [`JetStream ${settings.bucket}`];
-  }
-
-  open(options: LeaseOpenOptions): LeaseLinks {
-    const { lease } = this.#jetstream;
-    const { clockRateBound, ttlMs } = lease;
-    const clock = measureStalls(options.clock);
-    const link = new JetstreamLink(
-      {
-        jetstream: this.#jetstream,
-        configuration: JSON.stringify({ layout: LAYOUT, ttlMs, clockRateBound }),
-        nonce: randomId(options.random),
-        silentMs: Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3)),
-      },
-      { ...options, clock },
-      handlersOf(SERVER_INDEX, options),
-    );
-    let closing: Promise<void> | undefined;
-    return {
-      send(server, id, request) {
-        if (server === SERVER_INDEX) link.send(id, request);
-      },
-      close() {
-        clock.stop();
-        closing ??= link.close();
-        return closing;
-      },
-    };
-  }
+  return {
+    kind: "jetstream",
+    servers: [`JetStream ${settings.bucket}`],
+    settings: settings.lease,
+    inNamespace: options.bucket === undefined ? inNamespace : undefined,
+    open: (node) => new JetstreamLink(settings, node),
+  };
 }

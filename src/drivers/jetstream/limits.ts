@@ -1,3 +1,4 @@
+import { MAX_MARK } from "../../lease/codec/limits.ts";
 import { MAX_TOKEN } from "../../lease/limits.ts";
 
 /** Minimum number of log entries between snapshots. Also at least twice the number of sessions and votes, to amortize the cost. */
@@ -42,6 +43,16 @@ export const MAX_PLAUSIBLE_TOKEN = Math.floor(MAX_TOKEN / 2);
 /** Above `MAX_PLAUSIBLE_TOKEN`, the maximum increase over the highest token so far. Using up the remaining tokens takes a million entries. */
 export const MAX_TOKEN_JUMP = 2 ** 32;
 
+/** The highest epoch that may follow this one. Like `maxNextToken`, it depends only on the replicated state, so all readers agree. */
+export function maxNextEpoch(epoch: number): number {
+  return Math.min(MAX_MARK, epoch + MAX_EPOCH_JUMP);
+}
+
+/** Returns the highest token that a `lost` note may report, given the highest token so far. */
+export function maxNextToken(maxToken: number): number {
+  return Math.max(MAX_PLAUSIBLE_TOKEN, maxToken + MAX_TOKEN_JUMP);
+}
+
 /** Maximum number of `lost` notes that a node writes per `ttlMs`. The guard period after a note covers that whole time anyway. */
 export const LOSS_REPORTS_PER_TTL = 6;
 
@@ -50,6 +61,9 @@ export const MAX_TRACKED_SESSIONS = 64;
 
 /** Number of request outcomes that one connection remembers. Two reports about the same request arrive within milliseconds. */
 export const MAX_TRACKED_OUTCOMES = 1_024;
+
+/** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
+export const CHECKS_PER_TTL = 50;
 
 /** Maximum number of sessions that a node reports as expired in one check. The rest follow in the next check. */
 export const MAX_EXPIRIES_PER_CHECK = 256;

@@ -1,17 +1,18 @@
 import type { ServerAddress } from "../../clients/nats/address.ts";
 import { TlsError } from "../../clients/nats/tls.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
-import { fraction } from "../../kernel/random.ts";
+import { fraction, randomId } from "../../kernel/random.ts";
 import { afterListening } from "../../kernel/time/active-time.ts";
 import { type Cancel, monotonicNow } from "../../kernel/time/clock.ts";
 import { encodeEntry, type LogEntry, type LogNote } from "../../lease/codec/entry.ts";
 import { LOG_START } from "../../lease/codec/log-mark.ts";
-import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
+import { handlersOf, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
+import type { LeaseLinks, LeaseOpenOptions } from "../../lease/port.ts";
 import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.ts";
 import { leaseTimes } from "../../lease/settings.ts";
 import { type ConnectionSettings, JetstreamConnection } from "./connection.ts";
 import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, permissionWarning } from "./errors.ts";
-import { CATCH_UP_TIMEOUT_MS, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
+import { CATCH_UP_TIMEOUT_MS, CHECKS_PER_TTL, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
 import { LogCompactor } from "./log-compactor.ts";
 import { LogLossTracker } from "./log-loss-tracker.ts";
 import { type LogMessage, LogReader } from "./log-reader.ts";
@@ -25,14 +26,13 @@ import { RestartGuard } from "./restart-guard.ts";
 import { ServerFinder } from "./server-finder.ts";
 import { StaleReplyFilter } from "./stale-reply-filter.ts";
 import { lastReadableSequence, planOf, type StreamSpec } from "./stream.ts";
+import { measureStalls, type StallClock, silenceTimeoutMs } from "./timeouts.ts";
 
-interface LinkSettings {
-  readonly jetstream: JetstreamLeasesSettings;
-  readonly configuration: string;
-  /** A globally unique string. */
-  readonly nonce: string;
-  readonly silentMs: number;
-}
+/** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
+const LAYOUT = 3;
+
+/** The stream counts as a single lease server, however many NATS servers replicate it. */
+const SERVER_INDEX = 0;
 
 /** The state of one connection to NATS. Not a lease session. */
 interface ConnectionState {
@@ -55,9 +55,12 @@ interface ConnectionState {
 }
 
 /** This node's link to the lease log. It reconnects when the connection ends, and keeps its replica across connections. */
-export class JetstreamLink {
-  readonly #dependencies: LinkDependencies;
-  readonly #settings: LinkSettings;
+export class JetstreamLink implements LeaseLinks {
+  readonly #node: LeaseOpenOptions & { readonly clock: StallClock };
+  readonly #settings: JetstreamLeasesSettings;
+  readonly #configuration: string;
+  /** A globally unique string. */
+  readonly #nonce: string;
   readonly #plan: StreamSpec;
   #streamSite: "here" | "elsewhere" | undefined;
   readonly #warnings: LogWarnings;
@@ -76,39 +79,42 @@ export class JetstreamLink {
   #cancelCheck: Cancel = () => undefined;
   #connectionCount = 0;
   #lastEntryNumber = 0;
-  #isClosed = false;
+  #closing: Promise<void> | undefined;
 
-  constructor(settings: LinkSettings, needs: LinkDependencies, handlers: LinkHandlers) {
+  constructor(settings: JetstreamLeasesSettings, node: LeaseOpenOptions) {
+    const { bucket, lease, maxBytes, nats, replicas } = settings;
+    const { clockRateBound, ttlMs } = lease;
     this.#settings = settings;
-    this.#dependencies = needs;
-    this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.jetstream.lease.ttlMs);
-    this.#handlers = handlers;
-    const { bucket, maxBytes, nats, replicas } = settings.jetstream;
-    const { clock, random } = needs;
+    this.#node = { ...node, clock: measureStalls(node.clock) };
+    const { clock, random } = this.#node;
+    this.#configuration = JSON.stringify({ layout: LAYOUT, ttlMs, clockRateBound });
+    this.#nonce = randomId(random);
+    this.#redial = new ReconnectBackoff(this.#node, REDIAL_MS, ttlMs);
+    this.#handlers = handlersOf(SERVER_INDEX, node);
     this.#plan = planOf(bucket, replicas, maxBytes);
     this.#warnings = new LogWarnings(this.#plan, clock, (message) =>
-      handlers.onWarning(`JetStream ${bucket}: ${message}`),
+      this.#handlers.onWarning(`JetStream ${bucket}: ${message}`),
     );
     this.#servers = new ServerFinder(nats, clock, random);
-    this.#losses = new LogLossTracker(random, settings.jetstream.lease.ttlMs / LOSS_REPORTS_PER_TTL);
-    this.#restarts = new RestartGuard(leaseTimes(settings.jetstream.lease).guardMs, () =>
+    this.#losses = new LogLossTracker(random, ttlMs / LOSS_REPORTS_PER_TTL);
+    this.#restarts = new RestartGuard(leaseTimes(lease).guardMs, () =>
       monotonicNow(clock),
     );
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
     this.#checkTimeouts();
-    handlers.onConnecting();
+    this.#handlers.onConnecting();
   }
 
-  send(id: number, request: LeaseRequest): void {
+  send(server: number, id: number, request: LeaseRequest): void {
     const session = this.#session;
-    if (session?.isOpen !== true) return;
+    if (server !== SERVER_INDEX || session?.isOpen !== true) return;
     if (request.kind === "open") this.#resets.opened(request.session);
     const refusal = this.#restarts.refusalOf(request);
     if ("session" in request && this.#resets.hasEnded(request.session))
       this.#replyNoSession(session, id, request);
     else if (refusal !== undefined)
-      this.#dependencies.clock.endOfTurn(this.#replyLater(session, id, refusal));
+      this.#node.clock.endOfTurn(this.#replyLater(session, id, refusal));
     else this.#publish(session, id, request);
   }
 
@@ -120,7 +126,7 @@ export class JetstreamLink {
   ): void {
     // Close the session in the log, so that other nodes need not wait for it to expire.
     if (this.#isTrusted) this.#publish(session, 0, { kind: "close", session: ended, connection });
-    this.#dependencies.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
+    this.#node.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
   }
 
   /** @returns a function that delivers the reply, unless `onDisconnected` has been reported in the meantime */
@@ -132,8 +138,13 @@ export class JetstreamLink {
     };
   }
 
-  async close(): Promise<void> {
-    this.#isClosed = true;
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#node.clock.stop();
     this.#servers.stop();
     this.#redial.stop();
     this.#cancelCheck();
@@ -148,7 +159,7 @@ export class JetstreamLink {
 
   async #dial(): Promise<void> {
     this.#connectionCount += 1;
-    const author = `${this.#settings.nonce}-${this.#connectionCount}`;
+    const author = `${this.#nonce}-${this.#connectionCount}`;
     const session: ConnectionState = {
       author,
       address: undefined,
@@ -158,19 +169,15 @@ export class JetstreamLink {
       compactor: undefined,
       abandonedUpTo: 0,
       outcomes: new RequestOutcomes(),
-      staleReplies: new StaleReplyFilter(this.#settings.silentMs),
-      refusalBackoff: new RefusalBackoff(this.#dependencies.clock, this.#dependencies.random),
+      staleReplies: new StaleReplyFilter(silenceTimeoutMs(this.#settings.lease)),
+      refusalBackoff: new RefusalBackoff(this.#node.clock, this.#node.random),
       lastRead: undefined,
       cancelDeadline: () => undefined,
     };
     this.#session = session;
-    const { dialTimeoutMs } = this.#settings.jetstream.nats;
-    session.cancelDeadline = afterListening(
-      this.#dependencies.clock,
-      CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs,
-      () => {
-        this.#onFailed(session, "reading the lease log took too long");
-      },
+    const timeoutMs = CATCH_UP_TIMEOUT_MS + 2 * this.#settings.nats.dialTimeoutMs;
+    session.cancelDeadline = afterListening(this.#node.clock, timeoutMs, () =>
+      this.#onFailed(session, "reading the lease log took too long"),
     );
     try {
       await this.#connect(session);
@@ -185,14 +192,14 @@ export class JetstreamLink {
 
   async #connect(session: ConnectionState): Promise<void> {
     const { author } = session;
-    const { bucket, nats } = this.#settings.jetstream;
+    const { bucket, nats } = this.#settings;
     const server = await this.#servers.find(this.#connectionCount === 1);
     if (this.#session !== session) return;
     session.address = server.address;
     const settings: ConnectionSettings = {
       ...{ nats, bucket, plan: this.#plan, hasFlowControl: this.#hasFlowControl },
-      ...{ silentMs: this.#settings.silentMs, clock: this.#dependencies.clock },
-      clientName: this.#dependencies.clientName,
+      ...{ silentMs: silenceTimeoutMs(this.#settings.lease), clock: this.#node.clock },
+      clientName: this.#node.clientName,
       inbox: `${nats.inboxPrefix}.${bucket}.${author}`,
     };
     const connection = await JetstreamConnection.open(server, settings, {
@@ -248,24 +255,19 @@ export class JetstreamLink {
 
   /** Returns the sequence number to read from: where the previous connection stopped, if the stream still has that position. */
   #firstToRead(session: ConnectionState, first: number): number {
-    const last = this.#reader?.last;
     const reader = this.#reader;
-    if (
-      reader !== undefined &&
-      last !== undefined &&
-      reader.hasFullState &&
-      first <= last.at + 1 &&
-      last.at > 0
-    ) {
-      session.lastRead = first <= last.at ? last : undefined;
-      return Math.max(first, last.at);
+    if (reader?.hasFullState) {
+      const { last } = reader;
+      if (first > last.at + 1) this.#warnings.onTruncated(reader.maxRetainedBytes);
+      else if (last.at > 0) {
+        session.lastRead = first <= last.at ? last : undefined;
+        return Math.max(first, last.at);
+      }
     }
-    if (reader?.hasFullState && first > reader.last.at + 1)
-      this.#warnings.onTruncated(reader.maxRetainedBytes);
-    if (reader !== undefined) this.#losses.rememberHighest(reader);
+    this.#discardReader();
     this.#resets.recordReset();
     this.#replica = this.#makeReplica();
-    this.#reader = new LogReader(this.#replica, Math.max(1, first), this.#settings.jetstream.lease.ttlMs);
+    this.#reader = new LogReader(this.#replica, Math.max(1, first), this.#settings.lease.ttlMs);
     this.#reader.onEntry = ({ stamp }, writtenMs) => this.#restarts.read(stamp, writtenMs);
     return Math.max(1, first);
   }
@@ -314,7 +316,7 @@ export class JetstreamLink {
     }
     const own = result.kind === "applied" && result.entry.author === session.author ? result : undefined;
     if (own !== undefined && own.entry.id !== 0 && session.outcomes.record(own.entry.id, "read"))
-      reader.markForked();
+      reader.isForked = true;
     this.#updateTrust(session, reader, result.kind === "restarted");
     if (own !== undefined) this.#onOwnEntry(session, own.entry, own.reply);
     if (result.kind === "snapshot") void session.compactor?.truncate(result.at);
@@ -352,8 +354,8 @@ export class JetstreamLink {
   #reportLoss(session: ConnectionState): void {
     const reader = this.#reader;
     if (this.#isTrusted || this.#session !== session || !session.isOpen || reader === undefined) return;
-    if (!this.#replica.accepts(this.#settings.configuration)) return;
-    const note = this.#losses.lostNote(reader, this.#dependencies.clock.now().monotonicMs);
+    if (!this.#replica.accepts(this.#configuration)) return;
+    const note = this.#losses.lostNote(reader, this.#node.clock.now().monotonicMs);
     if (note === undefined) return;
     if (reader.isForked) {
       this.#warnings.warn(
@@ -394,7 +396,6 @@ export class JetstreamLink {
     session.refusalBackoff.stop();
     this.#servers.failed(session.address, session.isOpen);
     void session.connection?.close();
-    if (this.#isClosed) return;
     const wasAnswering = session.isOpen && session.connection?.isSilent === false;
     this.#redial.schedule(() => {
       this.#dialing = this.#dial();
@@ -414,7 +415,7 @@ export class JetstreamLink {
     this.#warnings.onRefused(refusal);
     if (id === 0) return;
     if (refusal.code !== NO_RESPONDERS && session.outcomes.record(id, "refused")) {
-      reader.markForked();
+      reader.isForked = true;
       this.#updateTrust(session, reader);
       this.#reportLoss(session);
       return;
@@ -440,7 +441,7 @@ export class JetstreamLink {
 
   #publish(session: ConnectionState, id: number, request: LeaseRequest | LogNote): void {
     this.#lastEntryNumber += 1;
-    const { configuration } = this.#settings;
+    const configuration = this.#configuration;
     session.staleReplies.onSent(this.#lastEntryNumber, session.connection?.replyTimeMs ?? 0);
     const mark = this.#reader?.mark ?? LOG_START;
     const entry = { author: session.author, number: this.#lastEntryNumber, id, configuration, mark, request };
@@ -449,8 +450,8 @@ export class JetstreamLink {
 
   /** Periodic check for expired sessions, finished guard periods and an unresponsive stream. */
   #checkTimeouts(): void {
-    const { clock, random } = this.#dependencies;
-    const { ttlMs } = this.#settings.jetstream.lease;
+    const { clock, random } = this.#node;
+    const { ttlMs } = this.#settings.lease;
     const session = this.#session;
     if (session !== undefined) this.#reportLoss(session);
     // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
@@ -469,8 +470,7 @@ export class JetstreamLink {
   }
 
   #makeReplica(): LeaseReplica {
-    const { clock } = this.#dependencies;
-    return new LeaseReplica(this.#settings.jetstream.lease, () => clock.now().monotonicMs);
+    return new LeaseReplica(this.#settings.lease, () => this.#node.clock.now().monotonicMs);
   }
 }
 
@@ -482,6 +482,3 @@ const COPIES_DIFFER: LeaseReply = {
 
 /** The reply for a late entry, which may exist in only one copy of the log. The caller retries the request. */
 const TOO_LATE: LeaseReply = { kind: "failed", message: "the lease log did not answer in time" };
-
-/** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
-const CHECKS_PER_TTL = 50;

@@ -1,7 +1,6 @@
 import { fraction, type Random } from "../../kernel/random.ts";
 import type { LogNote } from "../../lease/codec/entry.ts";
-import { maxNextEpoch } from "./jump-limits.ts";
-import { EPOCH_STEP } from "./limits.ts";
+import { EPOCH_STEP, maxNextEpoch } from "./limits.ts";
 import type { LogReader } from "./log-reader.ts";
 
 /** Tracks lost or forked logs that this node must report to the others. Outlives readers and replicas. */

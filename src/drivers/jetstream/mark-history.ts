@@ -13,7 +13,7 @@ type Comparison =
 
 /** One reader's current mark, and its recent digests. */
 export class MarkHistory {
-  #mark = LOG_START;
+  mark = LOG_START;
   /** The lowest entry count whose digest is known. */
   #from = 0;
   readonly #digests = new Float64Array(MARK_HISTORY_SIZE);
@@ -25,21 +25,17 @@ export class MarkHistory {
     this.load(LOG_START);
   }
 
-  get mark(): LogMark {
-    return this.#mark;
-  }
-
   load(mark: LogMark): void {
-    this.#mark = mark;
+    this.mark = mark;
     this.#from = mark.count;
     this.#digests[mark.count % MARK_HISTORY_SIZE] = mark.digest;
   }
 
   /** Advances the mark by one applied entry. */
   extend(data: Uint8Array, writtenMs: number): void {
-    const { count, digest, epoch } = this.#mark;
-    this.#mark = { epoch, count: count + 1, digest: this.#digestOf(data, writtenMs, digest) };
-    this.#digests[this.#mark.count % MARK_HISTORY_SIZE] = this.#mark.digest;
+    const { count, digest, epoch } = this.mark;
+    this.mark = { epoch, count: count + 1, digest: this.#digestOf(data, writtenMs, digest) };
+    this.#digests[this.mark.count % MARK_HISTORY_SIZE] = this.mark.digest;
   }
 
   /** Starts a new epoch. The digest chain, like the state, restarts from this entry alone. */
@@ -49,7 +45,7 @@ export class MarkHistory {
 
   /** @param other the mark of another node, which cannot legitimately be ahead of this reader */
   compare({ count, digest, epoch }: LogMark): Comparison {
-    const own = this.#mark;
+    const own = this.mark;
     if (epoch < own.epoch) return "older";
     // The other node has read a `lost` note that this log lacks, or more entries than this log has before this one.
     if (epoch > own.epoch || count > own.count) return "different";

@@ -1,13 +1,8 @@
 import { z } from "zod";
-import {
-  EXPECTED as BUS_TAKES,
-  checkNatsOptions,
-  type NatsBusOptions,
-  type NatsSettings,
-} from "../../clients/nats/options.ts";
+import { EXPECTED as BUS_TAKES, checkNatsOptions, type NatsBusOptions } from "../../clients/nats/options.ts";
 import { checkBusOptions } from "../../clients/options.ts";
 import { MIN_STREAM_BYTES } from "../../lease/limits.ts";
-import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../../lease/settings.ts";
+import { EXPECTED_LEASE_OPTIONS, LEASE_OPTIONS, leaseSettingsOf } from "../../lease/options.ts";
 
 /**
  * Options of `jetstreamLeases`. The connection options are those of `natsBus`. All nodes that share a bucket must use the same
@@ -38,13 +33,7 @@ export interface JetstreamLeasesOptions extends Omit<NatsBusOptions, "connection
   readonly maxBytes?: number | undefined;
 }
 
-export interface JetstreamLeasesSettings {
-  readonly nats: NatsSettings;
-  readonly lease: LeaseSettings;
-  readonly replicas: number | undefined;
-  readonly bucket: string;
-  readonly maxBytes: number | undefined;
-}
+export type JetstreamLeasesSettings = Readonly<ReturnType<typeof checkJetstreamLeases>>;
 
 const FUNCTION_NAME = "jetstreamLeases";
 const DEFAULT_BUCKET = "default";
@@ -55,16 +44,16 @@ const { advisories, connection, ...reaching } = BUS_TAKES;
 const EXPECTED = {
   ...reaching,
   replicas: "1, 3 or 5",
-  ttlMs: "a whole number of milliseconds from 50 to 600000",
-  clockRateBound: "a number from 0 to 0.2",
+  ttlMs: EXPECTED_LEASE_OPTIONS.ttlMs,
+  clockRateBound: EXPECTED_LEASE_OPTIONS.clockRateBound,
   bucket: "1 to 64 letters, digits, dashes and underscores",
   maxBytes: `a whole number of bytes from ${MIN_STREAM_BYTES}`,
 };
 /** Only the lease options. The connection options are validated as for `natsBus`. */
 const leaseSchema = z.looseObject({
   replicas: z.union([z.literal(1), z.literal(3), z.literal(5)]).optional(),
-  ttlMs: z.int().optional(),
-  clockRateBound: z.number().optional(),
+  ttlMs: LEASE_OPTIONS.ttlMs,
+  clockRateBound: LEASE_OPTIONS.clockRateBound,
   bucket: z
     .string()
     .regex(/^[A-Za-z0-9_-]{1,64}$/)
@@ -73,7 +62,7 @@ const leaseSchema = z.looseObject({
 });
 
 /** @throws InvalidArgumentError for the first invalid option */
-export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
+export function checkJetstreamLeases(input: unknown) {
   const { bucket, clockRateBound, maxBytes, replicas, ttlMs, ...rest } = checkBusOptions(
     FUNCTION_NAME,
     leaseSchema,
@@ -83,13 +72,8 @@ export function checkJetstreamLeases(input: unknown): JetstreamLeasesSettings {
   const unknownOption = Object.keys(rest).find((name) => !(name in EXPECTED));
   if (unknownOption !== undefined)
     checkBusOptions(FUNCTION_NAME, z.strictObject({}), { [unknownOption]: rest[unknownOption] }, EXPECTED);
-  const lease = {
-    ttlMs: ttlMs ?? DEFAULT_TTL_MS,
-    clockRateBound: clockRateBound ?? DEFAULT_LEASE_SETTINGS.clockRateBound,
-    // Session expiry does not depend on any server's wall clock.
-    serverStepMs: 0,
-  };
-  leaseTimes(lease);
+  // Session expiry does not depend on any server's wall clock.
+  const lease = leaseSettingsOf({ ttlMs: ttlMs ?? DEFAULT_TTL_MS, clockRateBound, serverStepMs: 0 });
   return {
     nats: checkNatsOptions(rest, FUNCTION_NAME),
     lease,

@@ -5,8 +5,6 @@ import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.t
 import { type LeaseSettings, type LeaseTimes, leaseTimes } from "../../lease/settings.ts";
 import type { ReplicaDump } from "./snapshot.ts";
 
-type LostNote = Extract<LogNote, { readonly kind: "lost" }>;
-
 /** The latest activity of a session. */
 interface SessionActivity {
   /** The log position of the entry that last renewed the session. */
@@ -47,6 +45,11 @@ interface EntryPosition extends LogPosition {
 
 /** The reply to a request from another epoch. */
 const WRONG_EPOCH_REPLY: LeaseReply = { kind: "failed", message: "the lease log was lost in the meantime" };
+
+/** The reply during a guard period. It never asks for a token floor, which is part of the replicated state. */
+export function guardedReply(guard: string, waitMs: number, ageMs: number): LeaseReply {
+  return { kind: "guarded", guard, waitMs, needsFloor: false, empty: false, upMs: 0, ageMs };
+}
 
 /**
  * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all
@@ -100,15 +103,20 @@ export class LeaseReplica {
     if (data.configuration !== configuration) return { kind: "misconfigured", theirs: data.configuration };
     switch (request.kind) {
       case "expire":
+        if (isCurrent && this.#activity.get(request.session)?.keptAt === request.keptAt) this.#end(request.session);
+        return undefined;
       case "endGuard":
-        if (isCurrent) this.#applyNote(request);
+        if (isCurrent && this.#guard?.id === request.guard) this.#guard = undefined;
         return undefined;
       case "lost":
         // A valid `lost` note is handled by `restart` instead.
         return undefined;
     }
-    const guarded = this.#guardedReply();
-    if (guarded !== undefined) return guarded;
+    if (this.#guard !== undefined) {
+      const { id, readMs } = this.#guard;
+      const nowMs = this.#nowMs();
+      return guardedReply(id, Math.max(0, readMs + this.#times.guardMs - nowMs), nowMs - readMs);
+    }
     if (!isCurrent) return WRONG_EPOCH_REPLY;
     switch (request.kind) {
       case "status":
@@ -125,7 +133,7 @@ export class LeaseReplica {
    * Resets all state, so that diverged replicas are identical again. Sessions known here may be unknown elsewhere, or may have
    * lost renewals. So all must be reopened, after a guard period in which every node gives up its leases.
    */
-  restart(configuration: string, { epoch, maxToken }: LostNote): void {
+  restart(configuration: string, { epoch, maxToken }: Extract<LogNote, { readonly kind: "lost" }>): void {
     this.#activity = new Map();
     this.#data = this.#makeData();
     Object.assign(this.#data, { configuration, maxToken, floor: maxToken });
@@ -173,32 +181,6 @@ export class LeaseReplica {
       const use = this.#activity.get(session);
       return use === undefined ? 0 : Math.max(0, use.readMs + this.#settings.ttlMs - this.#nowMs());
     });
-  }
-
-  #applyNote(note: Exclude<LogNote, LostNote>): void {
-    switch (note.kind) {
-      case "expire":
-        if (this.#activity.get(note.session)?.keptAt === note.keptAt) this.#end(note.session);
-        return;
-      case "endGuard":
-        if (this.#guard?.id === note.guard) this.#guard = undefined;
-        return;
-    }
-  }
-
-  #guardedReply(): LeaseReply | undefined {
-    if (this.#guard === undefined) return undefined;
-    const { id: guard, readMs } = this.#guard;
-    const waitMs = Math.max(0, readMs + this.#times.guardMs - this.#nowMs());
-    return {
-      kind: "guarded",
-      guard,
-      waitMs,
-      needsFloor: false,
-      empty: false,
-      upMs: 0,
-      ageMs: this.#nowMs() - readMs,
-    };
   }
 
   #applyInSession(

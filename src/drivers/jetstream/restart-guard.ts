@@ -1,5 +1,6 @@
 import type { RunStamp } from "../../lease/codec/entry.ts";
 import type { LeaseReply, LeaseRequest } from "../../lease/requests.ts";
+import { guardedReply } from "./replica.ts";
 import type { StreamHost } from "./stream-host.ts";
 
 /**
@@ -61,17 +62,7 @@ export class RestartGuard {
   /** @returns the reply to a request that must not be sent now */
   refusalOf({ kind }: LeaseRequest): LeaseReply | undefined {
     const waitMs = kind === "acquire" || kind === "read" ? this.#waitMs : 0;
-    if (waitMs === 0) return undefined;
-    const ageMs = this.#guardMs - waitMs;
-    return {
-      kind: "guarded",
-      guard: `${this.#run}`,
-      waitMs,
-      needsFloor: false,
-      empty: false,
-      upMs: 0,
-      ageMs,
-    };
+    return waitMs === 0 ? undefined : guardedReply(`${this.#run}`, waitMs, this.#guardMs - waitMs);
   }
 
   /** Adds the rest of the guard period to the reply to a renewal. */

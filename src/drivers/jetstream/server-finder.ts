@@ -44,11 +44,9 @@ export class ServerFinder {
   /** @param isStart true for the first connection, whose failure is reported to callers that wait for it */
   async find(isStart = false): Promise<GreetedServer> {
     const { dialTimeoutMs: timeoutMs, servers, tls } = this.#nats;
-    const [only] = servers;
-    if (only === undefined) throw new Error("no server is configured");
     if (isHandshakeFirst(tls)) {
       this.#resolver.prefetch(servers);
-      const address = servers[Math.floor(fraction(this.#random) * servers.length)] ?? only;
+      const address = servers[Math.floor(fraction(this.#random) * servers.length)] as ServerAddress;
       return { address, info: undefined, host: await this.#resolve(address.host) };
     }
     this.#search.abort();

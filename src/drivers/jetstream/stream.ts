@@ -99,14 +99,11 @@ export function streamElsewhereWarning({ stream }: StreamSpec): string {
   return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }), and restart this one. Only a separate cluster may use another bucket.`;
 }
 
-/**
- * @param probe resolves to true if a stream of the plan's name receives this client's entries
- * @returns `elsewhere` if the stream exists, but not in the JetStream of this server
- */
+/** @returns `elsewhere` if the stream exists, but not in the JetStream of this server */
 export async function locateStream(
   manager: JetStreamManager,
   plan: StreamSpec,
-  probe: () => Promise<boolean>,
+  probe: StreamSearch["probe"],
 ): Promise<StreamInfo | "missing" | "elsewhere"> {
   for (let answers = 0; ; answers += 1) {
     try {

@@ -1,7 +1,13 @@
 import { ErrorCode, NatsError } from "nats";
 import { afterActiveTime } from "../../kernel/time/active-time.ts";
 import { type Cancel, type Clock, monotonicNow, withStalls } from "../../kernel/time/clock.ts";
-import { HEARTBEAT_MS, PACKAGE_TIMEOUT_MS, REPEAT_REQUEST_MS } from "./limits.ts";
+import { HEARTBEAT_MS, PACKAGE_TIMEOUT_MS, REPEAT_REQUEST_MS, SILENCE_TIMEOUT_MS } from "./limits.ts";
+
+export type StallClock = Clock & { readonly stop: Cancel };
+
+export function silenceTimeoutMs({ ttlMs }: { readonly ttlMs: number }): number {
+  return Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3));
+}
 
 /** Runs an operation of package `nats`, and fails with the package's timeout error after `ms` of listening time. */
 export function withTimeout<T>(clock: Clock, ms: number, run: (timeout: number) => Promise<T>): Promise<T> {
@@ -25,7 +31,7 @@ export function withRepeats<T>(clock: Clock, run: (attempt: number) => Promise<T
 }
 
 /** Returns a clock whose listening time stands still while its timer is overdue. Unlike the node's, it works during `startNode`. */
-export function measureStalls(clock: Clock): Clock & { readonly stop: Cancel } {
+export function measureStalls(clock: Clock): StallClock {
   let [totalMs, dueMs] = [0, Number.POSITIVE_INFINITY];
   let cancel: Cancel;
   const stalledMs = (): number => totalMs + Math.max(0, monotonicNow(clock) - dueMs);

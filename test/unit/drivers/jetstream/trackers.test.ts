@@ -1,12 +1,11 @@
 import { expect, test } from "vitest";
-import { maxNextEpoch, maxNextToken } from "../../../../src/drivers/jetstream/jump-limits.ts";
 import {
   EPOCH_STEP,
   MAX_EPOCH_JUMP,
   MAX_PLAUSIBLE_TOKEN,
   MAX_TOKEN_JUMP,
   MAX_TRACKED_SESSIONS,
-} from "../../../../src/drivers/jetstream/limits.ts";
+maxNextEpoch, maxNextToken } from "../../../../src/drivers/jetstream/limits.ts";
 import { LogLossTracker } from "../../../../src/drivers/jetstream/log-loss-tracker.ts";
 import type { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LogResetTracker } from "../../../../src/drivers/jetstream/log-reset-tracker.ts";

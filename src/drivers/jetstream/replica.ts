@@ -54,7 +54,11 @@ export function guardedReply(guard: string, waitMs: number, ageMs: number): Leas
 /**
  * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all
  * have the same state at the same position: a reply depends only on the preceding entries. This node's clock never affects the
- * state directly. It only appears in replies (`leftMs`) and triggers new entries (`expire`, `endGuard`).
+ * state directly. It only appears in replies (`serverMs`, and `leftMs`, although another node may expire the session earlier) and
+ * triggers new entries (`expire`, `endGuard`). A log needs no guard period at first use, or after a restart of several replicas.
+ *
+ * A request takes effect when it is read back, so one that a leader accepted and then lost never happened. Reads are entries too, so
+ * no reply is stale. docs/internals/adr/0003-leases-on-jetstream-are-a-log.md has the design.
  */
 export class LeaseReplica {
   readonly #settings: LeaseSettings;
@@ -97,7 +101,7 @@ export class LeaseReplica {
   apply(entry: LogEntry, { at, isCurrent, writtenMs }: EntryPosition): LeaseReply | undefined {
     const data = this.#data;
     const { configuration, request } = entry;
-    // A new leader's wall clock may be behind. Only reservations depend on this time.
+    // A new leader's wall clock may be behind. Only reservations, and so only fairness, depend on this time.
     data.seenMs = Math.max(data.seenMs, writtenMs);
     data.configuration ??= configuration;
     if (data.configuration !== configuration) return { kind: "misconfigured", theirs: data.configuration };
@@ -140,7 +144,13 @@ export class LeaseReplica {
     this.#guard = { id: `${epoch}`, readMs: this.#nowMs(), nextReportMs: 0 };
   }
 
-  /** Returns notes for expired sessions and a finished guard period. Each note is repeated at most every `repeatMs`. */
+  /**
+   * Returns notes for expired sessions and a finished guard period. Each note is repeated at most every `repeatMs`.
+   *
+   * While there is one log, no jump of a wall clock and no pause can give a name two holders: 1. the holder counts `ttlMs`, less
+   * `clockRateBound`, from when it *sent* a renewal; 2. every node counts a full `ttlMs` from when it *read* it, which is later; 3. a
+   * renewal before the `expire` note voids the note, and one after it gets `noSession`, on all nodes alike.
+   */
   dueNotes(repeatMs: number, maxNotes: number): readonly LogNote[] {
     const nowMs = this.#nowMs();
     const notes: LogNote[] = [];

@@ -181,6 +181,8 @@ function configOf({ maxBytes, replicas, run, stream, subjects }: StreamSpec): Pa
     // Reject writes when full. The other policy would silently delete the beginning of the log.
     discard: DiscardPolicy.New,
     max_bytes: maxBytes ?? -1,
+    // The server must not expire sessions: version 2.9 has one `max_age` per stream and no TTL per key, expiry follows the leader's
+    // wall clock, and the expiry of one key and the next write to another would be two steps.
     max_age: 0,
     deny_delete: true,
     allow_direct: false,

@@ -10,6 +10,10 @@ import { JetstreamStormFixture } from "../../support/strict/storm-fixture.ts";
 const TTL_MS = 15_000;
 /** So long that no lease expires on a slow machine. A lease that ends was given up. */
 const LONG_TTL_MS = 90_000;
+/**
+ * Fewer prove little. A run has time for only a few faults, because an election takes 4 to 10 s, and a dead node's names are free
+ * only after `TTL_MS`.
+ */
 const PLAN = planStorm(45, { acquisitions: 50, takeovers: 5 });
 const TIMEOUT_MS = PLAN.seconds * 1_000 + 300_000;
 /** By default, a lookup would wait for a whole TTL after all leases have ended. */

@@ -40,7 +40,7 @@ export function parseAddress(text: string): ServerAddress | undefined {
 /**
  * Parses one address or a list, as the official NATS clients do. Skips empty entries.
  *
- * @throws AddressFault
+ * @throws InvalidAddressError
  */
 export function readAddresses(text: string): readonly ServerAddress[] {
   // A password may contain a comma too, so first try a string with at most one `@` as a single address.

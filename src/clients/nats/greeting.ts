@@ -4,7 +4,7 @@ import type { Clock } from "../../kernel/time/clock.ts";
 import { isRecord } from "../../kernel/validation/unknown-fields.ts";
 import { withoutHostName } from "../options.ts";
 import { ConnectionClosed } from "./first-successful.ts";
-import { NOT_NATS, ServerReader, type ServerSink } from "./server-reader.ts";
+import { NOT_NATS, ServerReader } from "./server-reader.ts";
 
 type Greeting =
   | { readonly kind: "greeted"; readonly info: Readonly<Record<string, unknown>> }
@@ -56,8 +56,23 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
     socket.on("close", () =>
       settle({ kind: "refused", error: new ConnectionClosed("the connection was closed before an answer") }),
     );
-    const collector = new GreetingCollector();
-    const reader = new ServerReader(collector);
+    let greeting: Greeting | undefined;
+    const reader = new ServerReader({
+      onInfo(json) {
+        const info: unknown = JSON.parse(json);
+        if (!isRecord(info)) throw new Error(NOT_NATS);
+        greeting ??= { kind: "greeted", info };
+      },
+      // A server at its connection limit sends INFO before its error.
+      onError(errorText) {
+        greeting = { kind: "turnedAway", error: new Error(`the server refuses connections: ${errorText}`) };
+      },
+      onMessage() {
+        throw new Error(NOT_NATS);
+      },
+      onPing() {},
+      onPong() {},
+    });
     socket.on("data", (chunk) => {
       try {
         reader.push(chunk);
@@ -65,30 +80,7 @@ export function readGreeting(request: GreetingRequest): Promise<Greeting> {
         settle({ kind: "foreign", error: new Error(NOT_NATS) });
         return;
       }
-      if (collector.greeting !== undefined) settle(collector.greeting);
+      if (greeting !== undefined) settle(greeting);
     });
   });
-}
-
-/** Collects a server's first lines. A server at its connection limit sends INFO before its error. */
-class GreetingCollector implements ServerSink {
-  greeting: Greeting | undefined;
-
-  onInfo(json: string): void {
-    const info: unknown = JSON.parse(json);
-    if (!isRecord(info)) throw new Error(NOT_NATS);
-    this.greeting ??= { kind: "greeted", info };
-  }
-
-  onError(errorText: string): void {
-    this.greeting = { kind: "turnedAway", error: new Error(`the server refuses connections: ${errorText}`) };
-  }
-
-  onMessage(): void {
-    throw new Error(NOT_NATS);
-  }
-
-  onPing(): void {}
-
-  onPong(): void {}
 }

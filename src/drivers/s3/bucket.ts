@@ -66,7 +66,8 @@ export class BucketFiles {
   readonly #prefixCheck = new CachedCheck((request) => this.#checkPrefix(request));
   /** The prefix as it appears in the server's listings. */
   #listedPrefix: string;
-  #refusesMissing = false;
+  /** True if `replace` with an ETag is known to fail for a missing file. Older versions of MinIO write the file anyway. */
+  refusesMissing = false;
 
   constructor(client: S3Client, bucket: string, prefix: string, random: Random) {
     this.#client = client;
@@ -75,11 +76,6 @@ export class BucketFiles {
     this.#prefix = prefix;
     this.#listedPrefix = prefix;
     this.#random = random;
-  }
-
-  /** True if `replace` with an ETag is known to fail for a missing file. Older versions of MinIO write the file anyway. */
-  get refusesMissing(): boolean {
-    return this.#refusesMissing;
   }
 
   /** Describes a file's location for error messages. */
@@ -165,8 +161,8 @@ export class BucketFiles {
         `The S3 bucket ${this.#label} cannot keep objects, because its server ignores If-Match or If-None-Match. Use one with conditional writes. Also check that @aws-sdk/client-s3 is 3.750 or later.`,
       );
     const missing = this.#unusedName();
-    this.#refusesMissing = !(await isWritten(missing, WRONG_ETAG));
-    if (!this.#refusesMissing) await this.discard(missing);
+    this.refusesMissing = !(await isWritten(missing, WRONG_ETAG));
+    if (!this.refusesMissing) await this.discard(missing);
   }
 
   /**

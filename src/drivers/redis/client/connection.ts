@@ -1,15 +1,13 @@
 import { isIP } from "node:net";
-import type { ConnectionOptions } from "node:tls";
 import * as ioredis from "ioredis";
-import { HostResolver, type ResolvedHost } from "../../../clients/host-resolver.ts";
+import { HostResolver } from "../../../clients/host-resolver.ts";
 import { causesOf } from "../../../clients/nats/first-successful.ts";
 import { messageWithoutValue } from "../../../clients/options.ts";
 import { messageOf, NotSupportedError } from "../../../kernel/errors/errors.ts";
 import { afterActiveTime } from "../../../kernel/time/active-time.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
-import type { RedisAddress } from "./address.ts";
 import { parseInfo } from "./info.ts";
-import { type OpenSocket, openSocket } from "./socket.ts";
+import { type OpenSocket, openSocket, type SocketSettings } from "./socket.ts";
 
 // ioredis subclasses `String`, which leaves its prototype in V8's dictionary mode: no string method in the process is inlined any
 // more. Enumerating an object that inherits from it makes it fast again.
@@ -28,15 +26,11 @@ const TLS_ALERT = 0x15;
 const HUNG_UP = /ECONNRESET|EPIPE|closed the connection/;
 const TRY_TLS = "before its first reply. If the server requires TLS, use rediss:// instead of redis://";
 
-export interface ConnectionSettings {
-  readonly address: RedisAddress;
-  readonly tls: ConnectionOptions | undefined;
-  /** The connection is closed if a command gets no reply for this long. */
-  readonly silentMs: number;
+export interface ConnectionSettings extends Omit<SocketSettings, "find"> {
   /** If true, the caller detects unresponsive servers itself, and `silentMs` is only the connect timeout. */
   readonly isWatched?: boolean;
   /** Looks up the host with a resolver that outlives this connection. */
-  readonly find?: (host: string) => Promise<ResolvedHost>;
+  readonly find?: SocketSettings["find"];
 }
 
 /**

@@ -16,10 +16,10 @@ const TRY_PLAIN = "Check that TLS is enabled on this port, or use redis:// inste
 /** After this long without a TLS handshake, a second connection asks whether the server speaks plain Redis. */
 const ASK_PLAIN_AFTER_MS = 1_000;
 
-interface SocketSettings {
+export interface SocketSettings {
   readonly address: RedisAddress;
   readonly tls: ConnectionOptions | undefined;
-  /** The timeout for each IP address. */
+  /** The timeout for connecting to each IP address, and for the reply to a command. */
   readonly silentMs: number;
   find(host: string): Promise<ResolvedHost>;
 }

@@ -5,8 +5,7 @@ import { WarningFilter } from "../../../kernel/logging/warning-filter.ts";
 import type { Cancel } from "../../../kernel/time/clock.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../../lease/link.ts";
 import type { LeaseReply, LeaseRequest } from "../../../lease/requests.ts";
-import type { Argument } from "../client/connection.ts";
-import { type ConnectionSettings, RedisConnection, toResult } from "../client/connection.ts";
+import { type Argument, type ConnectionSettings, RedisConnection, toResult } from "../client/connection.ts";
 import { COPIED_DATA, isCopied } from "./copied-data.ts";
 import { handshake, look, refusedFor } from "./handshake.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
@@ -154,21 +153,14 @@ export class RedisLink {
       if (this.#open === undefined && this.#candidates.has(connection)) this.#handlers.onConnecting();
     });
     if (!this.#candidates.has(connection)) return;
-    if (greeting.kind === "ready") {
-      const same = this.#handlers.sameAs(greeting.process);
-      if (same === undefined) {
-        this.#warnings.clear();
-        this.#warnOfChanges(greeting.warnings);
-        this.#adopt(connection);
-        return;
-      }
-      this.#refuse(
-        connection,
-        `This is the same server as ${same}, so both fail together. Use a separate server for each address.`,
-      );
-    } else {
-      this.#refuse(connection, greeting.message);
+    if (greeting.kind === "refused") return this.#refuse(connection, greeting.message);
+    const same = this.#handlers.sameAs(greeting.process);
+    if (same !== undefined) {
+      const message = `This is the same server as ${same}, so both fail together. Use a separate server for each address.`;
+      return this.#refuse(connection, message);
     }
+    this.#onSuitable(greeting.warnings);
+    this.#adopt(connection);
   }
 
   #refuse(connection: RedisConnection, message: string): void {
@@ -190,9 +182,7 @@ export class RedisLink {
     const seen = await look(connection, this.#settings.acceptReplicas);
     if (this.#open?.connection !== connection) return;
     if (seen.kind === "ready") {
-      // Allow a request error to be reported again if it persists.
-      this.#warnings.clear();
-      this.#warnOfChanges(seen.warnings);
+      this.#onSuitable(seen.warnings);
       this.#scheduleCheck(connection);
     } else {
       this.#warn(seen.message);
@@ -282,7 +272,9 @@ export class RedisLink {
     if (/READONLY|HASREPLICAS/.test(error)) void open.connection.close();
   }
 
-  #warnOfChanges(warnings: readonly string[]): void {
+  #onSuitable(warnings: readonly string[]): void {
+    // Allow a request error to be reported again if it persists.
+    this.#warnings.clear();
     for (const warning of warnings) if (!this.#knownWarnings.includes(warning)) this.#emitWarning(warning);
     this.#knownWarnings = warnings;
   }

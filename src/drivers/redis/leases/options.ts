@@ -6,7 +6,6 @@ import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import { isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { MAX_SERVERS } from "../../../lease/limits.ts";
 import { EXPECTED_LEASE_OPTIONS, LEASE_OPTIONS, leaseSettingsOf } from "../../../lease/options.ts";
-import type { LeaseSettings } from "../../../lease/settings.ts";
 import { type RedisAddress, readRedisAddress } from "../client/address.ts";
 
 /**
@@ -40,13 +39,7 @@ export interface RedisLeasesOptions {
   readonly tls?: ConnectionOptions | undefined;
 }
 
-export interface RedisLeasesSettings {
-  readonly addresses: readonly RedisAddress[];
-  readonly lease: LeaseSettings;
-  readonly namespace: string;
-  readonly acceptReplicas: boolean;
-  readonly tls: ConnectionOptions | undefined;
-}
+export type RedisLeasesSettings = Readonly<ReturnType<typeof checkRedisLeases>>;
 
 const FUNCTION_NAME = "redisLeases";
 const DEFAULT_NAMESPACE = "default";
@@ -65,7 +58,7 @@ const schema: z.ZodType<RedisLeasesOptions> = z.strictObject({
 });
 
 /** @throws InvalidArgumentError for the first invalid server or option */
-export function checkRedisLeases(servers: unknown, input: unknown): RedisLeasesSettings {
+export function checkRedisLeases(servers: unknown, input: unknown) {
   const addresses = checkServers(servers);
   const {
     tls,

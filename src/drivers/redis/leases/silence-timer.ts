@@ -14,7 +14,8 @@ export class SilenceTimer {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #onSilence: () => void;
-  #inFlight = 0;
+  /** Number of requests sent and not yet answered. */
+  inFlight = 0;
   #sinceMs = 0;
   #isStopped = false;
   #roundTripMs = 0;
@@ -27,22 +28,17 @@ export class SilenceTimer {
     this.#onSilence = onSilence;
   }
 
-  /** Number of requests sent and not yet answered. */
-  get inFlight(): number {
-    return this.#inFlight;
-  }
-
   /** @returns the time to pass to `answered` */
   sent(): number {
     const nowMs = this.#clock.now().monotonicMs;
-    if (this.#inFlight === 0) this.#sinceMs = nowMs;
-    this.#inFlight += 1;
+    if (this.inFlight === 0) this.#sinceMs = nowMs;
+    this.inFlight += 1;
     if (this.#cancel === undefined) this.#schedule(nowMs);
     return nowMs;
   }
 
   answered(sentMs: number): void {
-    this.#inFlight -= 1;
+    this.inFlight -= 1;
     this.#sinceMs = this.#clock.now().monotonicMs;
     this.#roundTripMs = this.#sinceMs - sentMs;
   }
@@ -66,7 +62,7 @@ export class SilenceTimer {
 
   #check(): void {
     this.#cancel = undefined;
-    if (this.#inFlight === 0) return;
+    if (this.inFlight === 0) return;
     const nowMs = this.#clock.now().monotonicMs;
     const isSilent = nowMs >= this.#dueMs;
     if (isSilent) this.#sinceMs = nowMs;

@@ -70,9 +70,10 @@ function packItems(items: readonly Item[]): Buffer {
  */
 export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
   if ("items" in request && reply === request.items.length) return usualReply(request);
-  const [kind, ...rest] = list(reply);
+  const [word, ...rest] = list(reply);
   const [first, second] = rest;
-  switch (text(kind)) {
+  const kind = text(word);
+  switch (kind) {
     case "ready":
       return { kind: "ready", maxToken: readInteger(first) };
     case "guarded":
@@ -91,11 +92,9 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
       return waitMs === 0 ? kept : { ...kept, waitMs };
     }
     case "noSession":
-      return { kind: "noSession" };
     case "stale":
-      return { kind: "stale" };
     case "closed":
-      return { kind: "closed" };
+      return { kind };
     case "misconfigured":
       return { kind: "misconfigured", theirs: text(first) };
     case "acquired": {
@@ -110,7 +109,7 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
     case "read":
       return { kind: "read", items: list(first).map(readVote) };
     default:
-      throw new MalformedError(`an answer of the lease script that begins with ${text(kind)}`);
+      throw new MalformedError(`an answer of the lease script that begins with ${kind}`);
   }
 }
 

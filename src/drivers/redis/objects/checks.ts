@@ -58,14 +58,8 @@ export class ServerChecks {
 /** The oldest supported Redis version. The scripts need effects replication. */
 const OLDEST_VERSION = 6;
 
-interface ServerAssessment {
-  /** Why the server must not be used for states. Undefined if it is acceptable. */
-  readonly refusal: string | undefined;
-  readonly warnings: readonly string[];
-}
-
-/** Checks a server's `INFO` output for settings that could lose states. */
-export function assessServer(info: string, mayLoseStates = false): ServerAssessment {
+/** Checks a server's `INFO` output for settings that could lose states. With a `refusal`, the server must not be used. */
+export function assessServer(info: string, mayLoseStates = false) {
   const fields = parseInfo(info);
   const warnings: string[] = [];
   const version = fields.get("redis_version");

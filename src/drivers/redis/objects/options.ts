@@ -26,13 +26,7 @@ export interface RedisObjectsOptions {
   readonly tls?: ConnectionOptions | undefined;
 }
 
-export interface RedisObjectsSettings {
-  readonly access: RedisAccess;
-  readonly namespace: string;
-  readonly replicas: number;
-  readonly mayLoseStates: boolean;
-  readonly keyPrefix: KeyPrefix;
-}
+export type RedisObjectsSettings = Readonly<ReturnType<typeof checkRedisObjects>>;
 
 const FUNCTION_NAME = "redisObjects";
 const MAX_REPLICAS = 10;
@@ -56,7 +50,7 @@ const schema: z.ZodType<RedisObjectsOptions> = z.strictObject({
 });
 
 /** @throws InvalidArgumentError if the server or an option is invalid */
-export function checkRedisObjects(server: unknown, input: unknown): RedisObjectsSettings {
+export function checkRedisObjects(server: unknown, input: unknown) {
   const {
     namespace = "default",
     replicas = 0,

@@ -1,7 +1,6 @@
 import { setImmediate as settle } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { checkRedisLeases } from "../../../../src/drivers/redis/leases/options.ts";
-import { RedisLeaseStore } from "../../../../src/drivers/redis/leases/store.ts";
+import { redisLeases } from "../../../../src/drivers/redis/leases.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 import { scriptRedis } from "./scripted-redis.ts";
@@ -12,7 +11,7 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
   const [events, warnings]: [string[], string[]] = [[], []];
   const attempts: string[] = [];
   const urls = Array.from({ length: count }, (_, index) => url.replace("N", String(index)));
-  const links = new RedisLeaseStore(checkRedisLeases(urls, {})).open({
+  const links = redisLeases(urls).open({
     clientName: "a",
     clock,
     random: new SeededRandom("a"),

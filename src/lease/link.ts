@@ -1,5 +1,5 @@
-import { type BackoffRange, exponentialBackoff, fraction, type Random } from "../kernel/random.ts";
-import type { Cancel, Clock } from "../kernel/time/clock.ts";
+import { type BackoffRange, exponentialBackoff, fraction } from "../kernel/random.ts";
+import type { Cancel } from "../kernel/time/clock.ts";
 import type { LeaseOpenOptions } from "./port.ts";
 import type { LeaseReply } from "./requests.ts";
 
@@ -32,8 +32,7 @@ const DIALS_PER_TTL = 40;
 
 /** Schedules reconnection attempts: forever, with exponential backoff, and with jitter so that nodes do not all retry at once. */
 export class ReconnectBackoff {
-  readonly #clock: Clock;
-  readonly #random: Random;
+  readonly #node: LinkDependencies;
   readonly #delayMs: BackoffRange;
   readonly #ttlMs: number;
   #attempts = 0;
@@ -45,23 +44,23 @@ export class ReconnectBackoff {
    * @param delayMs the first and the last cap on the random delay between attempts
    * @param ttlMs how long after a disconnect leases can still be saved. Attempts stay frequent for that long.
    */
-  constructor({ clock, random }: LinkDependencies, delayMs: BackoffRange, ttlMs = 0) {
+  constructor(node: LinkDependencies, delayMs: BackoffRange, ttlMs = 0) {
     this.#ttlMs = ttlMs;
-    this.#clock = clock;
-    this.#random = random;
+    this.#node = node;
     this.#delayMs = delayMs;
   }
 
   schedule(dial: () => void): void {
-    const nowMs = this.#clock.now().monotonicMs;
+    const { clock, random } = this.#node;
+    const nowMs = clock.now().monotonicMs;
     if (this.#attempts === 0) this.#outageBeganMs = nowMs;
     let backoffMs = exponentialBackoff(this.#delayMs, this.#attempts);
     if (nowMs < this.#outageBeganMs + this.#ttlMs)
       backoffMs = Math.min(backoffMs, this.#ttlMs / DIALS_PER_TTL);
     // An attempt that timed out has waited already. A further pause could outlast a lease after the stall is over.
     const capMs = Math.max(this.#delayMs.first, backoffMs - (nowMs - this.#dialedMs));
-    this.#cancel = this.#clock.after(capMs * fraction(this.#random), () => {
-      this.#dialedMs = this.#clock.now().monotonicMs;
+    this.#cancel = clock.after(capMs * fraction(random), () => {
+      this.#dialedMs = clock.now().monotonicMs;
       dial();
     });
     this.#attempts += 1;

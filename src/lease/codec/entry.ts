@@ -50,7 +50,7 @@ export function encodeEntry({
   request,
   stamp,
 }: LogEntry): Uint8Array {
-  const fields = fieldsOfEntry(request);
+  const fields = fieldsOf(request);
   const padding = Array.from({ length: MAX_REQUEST_FIELDS - fields.length }, () => null);
   const tail = [...markFields(mark), ...(stamp === undefined ? [] : [stamp.run, stamp.waitMs])];
   return pack([author, number, id, configuration, request.kind, ...fields, ...padding, ...tail]);
@@ -65,19 +65,6 @@ export function readMark(fields: readonly unknown[]): LogMark {
   if (fields.length === 0) return LOG_START;
   const [epoch, count, digest] = fields;
   return { epoch: counter(epoch), count: counter(count), digest: integer(digest) };
-}
-
-function fieldsOfEntry(request: LeaseRequest | LogNote): readonly unknown[] {
-  switch (request.kind) {
-    case "expire":
-      return [request.session, request.keptAt];
-    case "lost":
-      return [request.maxToken, request.epoch];
-    case "endGuard":
-      return [request.guard];
-    default:
-      return fieldsOf(request);
-  }
 }
 
 /** @throws MalformedError if the data is not a valid entry */
@@ -163,8 +150,14 @@ function readReleaseItem(item: unknown): ReleaseItem {
 }
 
 /** Returns a request's fields other than its kind, in the order in which the log stores them. */
-function fieldsOf(request: LeaseRequest): readonly unknown[] {
+function fieldsOf(request: LeaseRequest | LogNote): readonly unknown[] {
   switch (request.kind) {
+    case "expire":
+      return [request.session, request.keptAt];
+    case "lost":
+      return [request.maxToken, request.epoch];
+    case "endGuard":
+      return [request.guard];
     case "status":
       return [];
     case "recover":

@@ -33,18 +33,12 @@ export function acquire(
   }
   // The first waiter is served even if its reservation has expired.
   const isFirst = isOwn || (position.ticket !== undefined && position.ahead === 0);
-  const turn = isFirst ? undefined : queue?.reserve(data.seenMs);
-  if (
-    queue !== undefined &&
-    turn !== undefined &&
-    !(turn.waiter.session === session && turn.waiter.claim === claim)
-  ) {
-    return {
-      kind: "reserved",
-      next: turn.waiter.session,
-      leftMs: turn.leftMs,
-      ...queue.position(session, claim),
-    };
+  if (!isFirst && queue !== undefined) {
+    const turn = queue.reserve(data.seenMs);
+    if (turn !== undefined && (turn.waiter.session !== session || turn.waiter.claim !== claim)) {
+      const next = turn.waiter.session;
+      return { kind: "reserved", next, leftMs: turn.leftMs, ...queue.position(session, claim) };
+    }
   }
   const token = Math.max(proposal, data.tokenBound(name) + 1);
   if (token > MAX_TOKEN) return { kind: "exhausted" };

@@ -10,6 +10,8 @@ export interface LocalWaiter {
   ticket: number;
   readonly timeoutMs: number;
   readonly isGranted: boolean;
+  /** By server, the owner of the vote in its last reply. This node's waiters for a name share it, because most rarely poll. */
+  readonly owners?: (string | undefined)[] | undefined;
   /** True if it timed out while the name was being handed over. */
   readonly hasMissedTurn: boolean;
   /** True if a handover might not finish before its timeout. */
@@ -49,11 +51,7 @@ export class LocalWaiters {
   readonly #overloads = new Map<string, Overload>();
   /** By name, since this node's last grant. */
   readonly #missedTurns = new Map<string, number>();
-  #size = 0;
-
-  get size(): number {
-    return this.#size;
-  }
+  size = 0;
 
   /** The number of names that have waiters. */
   get names(): number {
@@ -82,7 +80,7 @@ export class LocalWaiters {
     const index = indexIn(queue, waiter);
     if (queue[index] !== waiter) return;
     queue.splice(index, 1);
-    this.#size -= 1;
+    this.size -= 1;
     if (overload !== undefined && waiter.isGranted)
       overload.grantedClaim = Math.max(overload.grantedClaim, waiter.claim);
     if (overload?.admitted.delete(waiter) === true) this.#admitNext(name, overload);
@@ -124,7 +122,7 @@ export class LocalWaiters {
       }
       if (waiter.isAboutToTimeOut) skipped.add(waiter);
       else deferred.push(waiter);
-      this.#size -= 1;
+      this.size -= 1;
       waiter.suspend();
     }
     this.#overloads.set(name, {
@@ -156,7 +154,7 @@ export class LocalWaiters {
   #insert(waiter: LocalWaiter): void {
     const queue = getOrCreate(this.#byName, waiter.name, () => []);
     queue.splice(indexIn(queue, waiter), 0, waiter);
-    this.#size += 1;
+    this.size += 1;
   }
 }
 

@@ -12,16 +12,12 @@ const ADVISED_ROUND_TRIPS_PER_TTL = 6;
 export class ServerLatency {
   readonly #ttlMs: number;
   readonly #samples: (readonly number[])[];
-  #longestMs = 0;
+  /** The round trip to the farthest server. */
+  longestMs = 0;
 
   constructor(servers: number, { ttlMs }: LeaseSettings) {
     this.#ttlMs = ttlMs;
     this.#samples = Array.from({ length: servers }, () => []);
-  }
-
-  /** The round trip to the farthest server. */
-  get longestMs(): number {
-    return this.#longestMs;
   }
 
   /** Returns 0 until the server has replied on its current connection. */
@@ -31,7 +27,7 @@ export class ServerLatency {
   }
 
   /** Returns how long a reply may take, by default that of the farthest server. Retries still come three times per `ttlMs`. */
-  replyMs(roundTripMs = this.#longestMs): number {
+  replyMs(roundTripMs = this.longestMs): number {
     return Math.min(2 * roundTripMs, this.#ttlMs / 3);
   }
 
@@ -40,7 +36,7 @@ export class ServerLatency {
   }
 
   describeSlow(servers: number): Quorum["slow"] {
-    const roundTripMs = Math.round(this.#longestMs);
+    const roundTripMs = Math.round(this.longestMs);
     return { servers, roundTripMs, advisedTtlMs: roundTripMs * ADVISED_ROUND_TRIPS_PER_TTL };
   }
 
@@ -54,6 +50,6 @@ export class ServerLatency {
 
   #set(server: number, samples: readonly number[]): void {
     this.#samples[server] = samples;
-    this.#longestMs = Math.max(...this.#samples.map((_, index) => this.roundTripMs(index)));
+    this.longestMs = Math.max(...this.#samples.map((_, index) => this.roundTripMs(index)));
   }
 }

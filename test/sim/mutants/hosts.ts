@@ -73,7 +73,7 @@ export const HOSTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/memory/server.ts",
-        find: "this.#allowsReclaim ? this.#data?.needsFloor === false : this.isReady",
+        find: "this.#options.allowsReclaim ? this.#data?.needsFloor === false : this.isReady",
         replace: "this.isReady",
       },
     ],

@@ -133,7 +133,7 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       {
         file: `${QUORUM}/core.ts`,
-        find: "this.#elapsedMs += Math.max(0, aheadMs - this.#wallAheadMs);",
+        find: "this.elapsedMs += Math.max(0, aheadMs - this.#wallAheadMs);",
         replace: "",
       },
     ],

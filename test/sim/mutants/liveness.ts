@@ -62,7 +62,7 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/quorum/core.ts",
-        find: "this.now.monotonicMs - this.#stalledMs;",
+        find: "this.now.monotonicMs - this.stalledMs;",
         replace: "this.now.monotonicMs;",
       },
     ],
@@ -140,9 +140,9 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [
       {
         file: "src/lease/quorum/core.ts",
-        find: "this.#stalledMs = now.stalledMs ?? this.#stalledMs;",
+        find: "this.stalledMs = now.stalledMs ?? this.stalledMs;",
         replace:
-          "this.#elapsedMs -= (now.stalledMs ?? this.#stalledMs) - this.#stalledMs; this.#stalledMs = now.stalledMs ?? this.#stalledMs;",
+          "this.elapsedMs -= (now.stalledMs ?? this.stalledMs) - this.stalledMs; this.stalledMs = now.stalledMs ?? this.stalledMs;",
       },
     ],
     detectedBy: [INVARIANT_AT_MOST_ONE_LEASE_HOLDER, INVARIANT_LEASE_HISTORY_IS_LINEARIZABLE],

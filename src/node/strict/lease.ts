@@ -3,13 +3,12 @@ import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Grant } from "./agreement.ts";
 import type { RegisterRequest } from "./commands.ts";
+import type { LeaseDriver } from "./driver.ts";
 import type { Lease } from "./types.ts";
 
 /** The operations that a lease needs from its node. */
 export interface LeaseHost {
-  remainingMs(key: string, claim: number): number;
-  /** Ends all leases that have expired. */
-  checkExpiry(): void;
+  readonly driver: LeaseDriver;
   release(lease: HeldLease): Promise<void>;
 }
 
@@ -23,6 +22,8 @@ export class HeldLease {
   readonly token: bigint;
   readonly onLost: "exit" | "notify";
   readonly duringDrain: boolean;
+  /** What it counts against `limits.tableBytes`. */
+  readonly bytes: number;
   readonly #host: LeaseHost;
   #controller: AbortController | undefined;
   #ended = false;
@@ -30,8 +31,9 @@ export class HeldLease {
   #reason: (() => Error) | undefined;
   #released: Promise<void> | undefined;
 
-  constructor(host: LeaseHost, grant: Grant, request: RegisterRequest) {
+  constructor(host: LeaseHost, grant: Grant, request: RegisterRequest, bytes: number) {
     this.#host = host;
+    this.bytes = bytes;
     this.key = grant.name;
     this.scope = request.scope;
     this.name = request.name;
@@ -55,9 +57,9 @@ export class HeldLease {
 
   remainingMs(): number {
     if (this.#ended) return 0;
-    const leftMs = this.#host.remainingMs(this.key, this.claim);
+    const leftMs = this.#host.driver.remainingMs(this.key, this.claim);
     // Expire the lease now, so that the caller never sees an expired lease whose signal is not aborted.
-    if (leftMs <= 0) this.#host.checkExpiry();
+    if (leftMs <= 0) this.#host.driver.feed({ kind: "tick" });
     return leftMs;
   }
 

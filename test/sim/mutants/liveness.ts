@@ -51,7 +51,7 @@ export const LIVENESS: readonly Mutant[] = [
         find: 'this.#machineDriver.onLateTurn(() => this.feed({ kind: "tick" }));',
         replace: "",
       },
-      { file: "src/node/effects.ts", find: "leases.renewIfDue()", replace: "{}" },
+      { file: "src/node/effects.ts", find: "leases.driver.tickIfDue()", replace: "{}" },
     ],
     detectedBy: [INVARIANT_KEEPS_LEASES, INVARIANT_NO_RESTART],
     seeds: 300,

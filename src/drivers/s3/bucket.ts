@@ -56,6 +56,8 @@ interface ListOptions {
  * property of that name.
  */
 export class BucketFiles {
+  /** True if `replace` with an ETag is known to fail for a missing file. Older versions of MinIO write the file anyway. */
+  refusesMissing = false;
   readonly #client: S3Client;
   readonly #bucket: string;
   /** The bucket in errors. One with `@` or `?` may be a URL with a login. */
@@ -66,8 +68,6 @@ export class BucketFiles {
   readonly #prefixCheck = new CachedCheck((request) => this.#checkPrefix(request));
   /** The prefix as it appears in the server's listings. */
   #listedPrefix: string;
-  /** True if `replace` with an ETag is known to fail for a missing file. Older versions of MinIO write the file anyway. */
-  refusesMissing = false;
 
   constructor(client: S3Client, bucket: string, prefix: string, random: Random) {
     this.#client = client;

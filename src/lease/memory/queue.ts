@@ -38,10 +38,7 @@ export class WaiterQueue {
     const reservation = this.#reservation;
     return {
       waiters: this.#waiters.map((waiter) => ({ ...waiter })),
-      reservation:
-        reservation === undefined
-          ? undefined
-          : { index: this.#waiters.indexOf(reservation.waiter), untilMs: reservation.untilMs },
+      reservation: reservation && { index: this.#waiters.indexOf(reservation.waiter), untilMs: reservation.untilMs },
     };
   }
 
@@ -49,11 +46,8 @@ export class WaiterQueue {
     this.#waiters = [];
     this.#bySession.clear();
     for (const waiter of waiters) this.#insert({ ...waiter });
-    const waiter = reservation === undefined ? undefined : this.#waiters[reservation.index];
-    this.#reservation =
-      reservation === undefined || waiter === undefined
-        ? undefined
-        : { waiter, untilMs: reservation.untilMs + offsetMs };
+    const waiter = reservation && this.#waiters[reservation.index];
+    this.#reservation = reservation && waiter && { waiter, untilMs: reservation.untilMs + offsetMs };
   }
 
   /** Adds the waiter, or raises its ticket if it is already queued. */

@@ -8,21 +8,14 @@ export interface Voter {
   readonly session: SessionId | undefined;
 }
 
-/** The result of a won ballot: a majority's votes, and the session in which each was granted. */
-export interface BallotWin {
-  readonly token: number;
-  readonly votes: readonly Voter[];
-  /** Bitmask of the servers that may still reply. See `onLate`. */
-  readonly pendingMask: number;
-}
-
 /** The command that runs a ballot. */
 export interface BallotListener {
   /** Called before each round of requests. The rounds are: one server at a time, the others, and the confirmation. */
   onRound(ballot: Ballot): void;
   /** Called with each server's result, even after the ballot has ended. */
   onResult(link: ServerLink, result: AcquireResult): void;
-  onWon(ballot: Ballot, won: BallotWin): void;
+  /** @param pendingMask bitmask of the servers that may still reply. See `onLate`. */
+  onWon(ballot: Ballot, token: number, votes: readonly Voter[], pendingMask: number): void;
   /** Called when the ballot can no longer be won. Not called after `giveUp`. */
   onLost(ballot: Ballot): void;
   /**
@@ -160,7 +153,7 @@ export class Ballot {
     this.#state = "won";
     let open = 0;
     for (const { link, result } of this.#requests) if (result === undefined) open |= link.bit;
-    this.#listener.onWon(this, { token: this.#token, votes: voted, pendingMask: open });
+    this.#listener.onWon(this, this.#token, voted, open);
   }
 
   #lose(): void {

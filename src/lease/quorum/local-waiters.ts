@@ -47,11 +47,11 @@ interface Overload {
  * waiters are skipped. The others go to the servers a few at a time, because the requests of those that time out would use up the CPU.
  */
 export class LocalWaiters {
+  size = 0;
   readonly #byName = new HashTable<string, LocalWaiter[]>();
   readonly #overloads = new Map<string, Overload>();
   /** By name, since this node's last grant. */
   readonly #missedTurns = new Map<string, number>();
-  size = 0;
 
   /** The number of names that have waiters. */
   get names(): number {

@@ -10,10 +10,10 @@ const ADVISED_ROUND_TRIPS_PER_TTL = 6;
 
 /** The measured round trips to the lease servers. They only decide how long to wait for replies, never how long a lease lasts. */
 export class ServerLatency {
-  readonly #ttlMs: number;
-  readonly #samples: (readonly number[])[];
   /** The round trip to the farthest server. */
   longestMs = 0;
+  readonly #ttlMs: number;
+  readonly #samples: (readonly number[])[];
 
   constructor(servers: number, { ttlMs }: LeaseSettings) {
     this.#ttlMs = ttlMs;

@@ -5,18 +5,11 @@ import { type RedisConnection, toResult } from "./connection.ts";
 /** A server without the command AUTH repeats its arguments, and truncates long ones. */
 const ARGUMENTS = /, with args beginning with:.*/s;
 
-/** The problems found during a login, each with advice for the operator. */
-interface LoginResult {
-  readonly userError: string | undefined;
-  readonly databaseError: string | undefined;
-  readonly warning: string | undefined;
-}
-
-/** Logs in and selects the database. Later commands need not wait for this, because the server replies in order. Never rejects. */
-export async function logIn(
-  connection: RedisConnection,
-  { database, password, user }: RedisAddress,
-): Promise<LoginResult> {
+/**
+ * Logs in and selects the database. Later commands need not wait for this, because the server replies in order. Never rejects.
+ * @returns the problems, each with advice for the operator
+ */
+export async function logIn(connection: RedisConnection, { database, password, user }: RedisAddress) {
   const login =
     password === undefined
       ? undefined

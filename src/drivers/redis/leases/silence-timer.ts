@@ -11,11 +11,11 @@ const SILENCE_FRACTION = { min: 1 / 6, max: 1 / 3 } as const;
 
 /** Counts the unanswered requests of one connection, and reports when none of them is answered for unusually long. */
 export class SilenceTimer {
+  /** Number of requests sent and not yet answered. */
+  inFlight = 0;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #onSilence: () => void;
-  /** Number of requests sent and not yet answered. */
-  inFlight = 0;
   #sinceMs = 0;
   #isStopped = false;
   #roundTripMs = 0;

@@ -12,7 +12,13 @@ import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.t
 import { leaseTimes } from "../../lease/settings.ts";
 import { type ConnectionSettings, JetstreamConnection } from "./connection.ts";
 import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, permissionWarning } from "./errors.ts";
-import { CATCH_UP_TIMEOUT_MS, CHECKS_PER_TTL, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
+import {
+  CATCH_UP_TIMEOUT_MS,
+  CHECKS_PER_TTL,
+  LOSS_REPORTS_PER_TTL,
+  MAX_EXPIRIES_PER_CHECK,
+  REDIAL_MS,
+} from "./limits.ts";
 import { LogCompactor } from "./log-compactor.ts";
 import { LogLossTracker } from "./log-loss-tracker.ts";
 import { type LogMessage, LogReader } from "./log-reader.ts";
@@ -97,9 +103,7 @@ export class JetstreamLink implements LeaseLinks {
     );
     this.#servers = new ServerFinder(nats, clock, random);
     this.#losses = new LogLossTracker(random, ttlMs / LOSS_REPORTS_PER_TTL);
-    this.#restarts = new RestartGuard(leaseTimes(lease).guardMs, () =>
-      monotonicNow(clock),
-    );
+    this.#restarts = new RestartGuard(leaseTimes(lease).guardMs, () => monotonicNow(clock));
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
     this.#checkTimeouts();
@@ -113,8 +117,7 @@ export class JetstreamLink implements LeaseLinks {
     const refusal = this.#restarts.refusalOf(request);
     if ("session" in request && this.#resets.hasEnded(request.session))
       this.#replyNoSession(session, id, request);
-    else if (refusal !== undefined)
-      this.#node.clock.endOfTurn(this.#replyLater(session, id, refusal));
+    else if (refusal !== undefined) this.#node.clock.endOfTurn(this.#replyLater(session, id, refusal));
     else this.#publish(session, id, request);
   }
 

@@ -107,7 +107,8 @@ export class LeaseReplica {
     if (data.configuration !== configuration) return { kind: "misconfigured", theirs: data.configuration };
     switch (request.kind) {
       case "expire":
-        if (isCurrent && this.#activity.get(request.session)?.keptAt === request.keptAt) this.#end(request.session);
+        if (isCurrent && this.#activity.get(request.session)?.keptAt === request.keptAt)
+          this.#end(request.session);
         return undefined;
       case "endGuard":
         if (isCurrent && this.#guard?.id === request.guard) this.#guard = undefined;

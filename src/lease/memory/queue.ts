@@ -38,7 +38,10 @@ export class WaiterQueue {
     const reservation = this.#reservation;
     return {
       waiters: this.#waiters.map((waiter) => ({ ...waiter })),
-      reservation: reservation && { index: this.#waiters.indexOf(reservation.waiter), untilMs: reservation.untilMs },
+      reservation: reservation && {
+        index: this.#waiters.indexOf(reservation.waiter),
+        untilMs: reservation.untilMs,
+      },
     };
   }
 

@@ -17,14 +17,20 @@ export function leaseBytes({ meta, name }: RegisterRequest): number {
 
 /** @throws LimitExceededError */
 export function checkCommandQuota(core: NodeCore, commands: number): void {
-  if (commands >= MAX_COMMANDS) refuse(core, "pendingRequests", MAX_COMMANDS, "Too many requests are waiting");
+  if (commands >= MAX_COMMANDS)
+    refuse(core, "pendingRequests", MAX_COMMANDS, "Too many requests are waiting");
 }
 
 /**
  * @param leases the number of leases that are held or requested
  * @throws LimitExceededError
  */
-export function checkLeaseQuota(core: NodeCore, request: RegisterRequest, leases: number, waiters: number): void {
+export function checkLeaseQuota(
+  core: NodeCore,
+  request: RegisterRequest,
+  leases: number,
+  waiters: number,
+): void {
   const { limits, machine } = core;
   if (leases >= limits.leases)
     refuse(core, "leases", limits.leases, "This node holds or requests too many strict names");

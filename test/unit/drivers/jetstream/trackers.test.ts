@@ -5,7 +5,9 @@ import {
   MAX_PLAUSIBLE_TOKEN,
   MAX_TOKEN_JUMP,
   MAX_TRACKED_SESSIONS,
-maxNextEpoch, maxNextToken } from "../../../../src/drivers/jetstream/limits.ts";
+  maxNextEpoch,
+  maxNextToken,
+} from "../../../../src/drivers/jetstream/limits.ts";
 import { LogLossTracker } from "../../../../src/drivers/jetstream/log-loss-tracker.ts";
 import type { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
 import { LogResetTracker } from "../../../../src/drivers/jetstream/log-reset-tracker.ts";

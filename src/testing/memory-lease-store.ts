@@ -2,7 +2,7 @@ import { fraction, type Random } from "../kernel/random.ts";
 import type { Clock } from "../kernel/time/clock.ts";
 import { MemoryLeaseServer } from "../lease/memory/server.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
-import type { LeaseReply, LeaseRequest } from "../lease/requests.ts";
+import type { LeaseRequest } from "../lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings } from "../lease/settings.ts";
 
 interface MemoryLeasesOptions {
@@ -22,6 +22,20 @@ interface MemoryLeasesOptions {
 /** Returns true if a partition lies between this server and this client. */
 type Separates = (server: number, client: string) => boolean;
 
+/** The connection of one node to one server. */
+interface Lane {
+  readonly client: LeaseOpenOptions;
+  readonly server: number;
+  isUp: boolean;
+  lastMs: number;
+  /** The requests in flight, in the order of sending. */
+  readonly inFlight: (() => void)[];
+  /** Incremented when the connection breaks, so that replies to earlier requests are dropped. */
+  breaks: number;
+}
+
+const ALL = "(all)";
+
 /** The initial uptime of the servers: long enough that their guard period is over. */
 const INITIAL_UPTIME_MS = 86_400_000;
 
@@ -32,7 +46,8 @@ export class MemoryLeases implements LeaseStore {
   readonly settings: LeaseSettings;
   readonly members: readonly MemoryLeaseServer[];
   readonly #options: MemoryLeasesOptions;
-  readonly #clients = new Set<MemoryLinks>();
+  /** The connections of all clients that have not closed. */
+  readonly #lanes = new Set<Lane>();
   /** The active cuts, keyed by server and by client name or `ALL`. */
   readonly #cuts = new Set<string>();
   readonly #partitions = new Set<Separates>();
@@ -55,13 +70,23 @@ export class MemoryLeases implements LeaseStore {
   }
 
   /** @param configuration overrides the configuration derived from the settings */
-  open(options: LeaseOpenOptions, configuration = configurationOf(this)): LeaseLinks {
-    const links = new MemoryLinks(options, this, configuration);
-    this.#clients.add(links);
+  open(client: LeaseOpenOptions, configuration = JSON.stringify([this.servers, this.settings])): LeaseLinks {
+    const lanes = this.servers.map(
+      (_, server): Lane => ({ client, server, isUp: false, lastMs: 0, inFlight: [], breaks: 0 }),
+    );
+    for (const lane of lanes) this.#lanes.add(lane);
     this.#afterDelay(() => {
-      for (const server of this.members.keys()) this.#connect(links, server);
+      for (const lane of lanes) this.#connect(lane);
     });
-    return links;
+    return {
+      send: (server, id, request) => {
+        const lane = lanes[server];
+        if (lane?.isUp === true && this.#lanes.has(lane)) this.#transmit(lane, id, request, configuration);
+      },
+      close: async () => {
+        for (const lane of lanes) this.#lanes.delete(lane);
+      },
+    };
   }
 
   /** Breaks the connection of one client, or of all clients, to a server until `heal`. */
@@ -85,42 +110,41 @@ export class MemoryLeases implements LeaseStore {
     };
   }
 
-  /** For `MemoryLinks` only. */
-  transmit(
-    links: MemoryLinks,
-    server: number,
-    request: LeaseRequest,
-    answer: (reply: LeaseReply) => void,
-  ): void {
-    const lane = links.lane(server);
+  #transmit(lane: Lane, id: number, request: LeaseRequest, configuration: string): void {
+    const { breaks, client, server } = lane;
     lane.inFlight.push(() => {
-      const reply = this.members[server]?.execute(request, links.configuration);
-      if (reply !== undefined) this.#afterDelay(() => answer(reply));
+      const reply = this.members[server]?.execute(request, configuration);
+      if (reply === undefined) return;
+      this.#afterDelay(() => {
+        if (this.#lanes.has(lane) && lane.breaks === breaks) client.onReply(server, id, reply);
+      });
     });
     // Run the oldest request: real timers can fire out of order, and a late release would undo a later vote.
     this.#afterDelay(() => lane.inFlight.shift()?.(), lane);
   }
 
-  /** For `MemoryLinks` only. */
-  removeClient(links: MemoryLinks): void {
-    this.#clients.delete(links);
-  }
-
   #breakLinks(server: number): void {
-    for (const links of this.#clients) if (!this.#reaches(links, server)) links.disconnect(server);
+    for (const lane of this.#lanes) {
+      if (lane.server !== server || !lane.isUp || this.#reaches(lane)) continue;
+      lane.isUp = false;
+      lane.breaks += 1;
+      lane.client.onDisconnected(server);
+    }
   }
 
   #restoreLinks(server: number): void {
-    for (const links of this.#clients) this.#connect(links, server);
+    for (const lane of this.#lanes) if (lane.server === server) this.#connect(lane);
   }
 
-  #connect(links: MemoryLinks, server: number): void {
-    if (this.#clients.has(links) && this.#reaches(links, server)) links.connect(server);
+  #connect(lane: Lane): void {
+    if (lane.isUp || !this.#lanes.has(lane) || !this.#reaches(lane)) return;
+    lane.isUp = true;
+    lane.client.onConnected(lane.server);
   }
 
-  #reaches(links: MemoryLinks, server: number): boolean {
-    for (const separates of this.#partitions) if (separates(server, links.name)) return false;
-    return !this.#cuts.has(keyOf(server, ALL)) && !this.#cuts.has(keyOf(server, links.name));
+  #reaches({ client: { clientName }, server }: Lane): boolean {
+    for (const separates of this.#partitions) if (separates(server, clientName)) return false;
+    return !this.#cuts.has(keyOf(server, ALL)) && !this.#cuts.has(keyOf(server, clientName));
   }
 
   /** Runs a function after a random network delay. @param lane keeps the functions of one connection in order */
@@ -133,73 +157,6 @@ export class MemoryLeases implements LeaseStore {
   }
 }
 
-const ALL = "(all)";
-
-function configurationOf({ servers, settings }: LeaseStore): string {
-  return JSON.stringify([servers, settings]);
-}
-
 function keyOf(server: number, client: string): string {
   return `${server} ${client}`;
-}
-
-interface ServerConnection {
-  isUp: boolean;
-  lastMs: number;
-  /** The requests in flight, in the order of sending. */
-  readonly inFlight: (() => void)[];
-  /** Incremented when the connection breaks, so that replies to earlier requests are dropped. */
-  breaks: number;
-}
-
-/** The connections of one node to the servers of a `MemoryLeases`. */
-class MemoryLinks implements LeaseLinks {
-  readonly name: string;
-  readonly configuration: string;
-  readonly #options: LeaseOpenOptions;
-  readonly #store: MemoryLeases;
-  readonly #lanes: ServerConnection[];
-  #closed = false;
-
-  constructor(options: LeaseOpenOptions, store: MemoryLeases, configuration: string) {
-    this.configuration = configuration;
-    this.name = options.clientName;
-    this.#options = options;
-    this.#store = store;
-    this.#lanes = store.servers.map(() => ({ isUp: false, lastMs: 0, inFlight: [], breaks: 0 }));
-  }
-
-  lane(server: number): ServerConnection {
-    return this.#lanes[server] ?? { isUp: false, lastMs: 0, inFlight: [], breaks: 0 };
-  }
-
-  connect(server: number): void {
-    const lane = this.lane(server);
-    if (this.#closed || lane.isUp) return;
-    lane.isUp = true;
-    this.#options.onConnected(server);
-  }
-
-  disconnect(server: number): void {
-    const lane = this.lane(server);
-    if (this.#closed || !lane.isUp) return;
-    lane.isUp = false;
-    lane.breaks += 1;
-    this.#options.onDisconnected(server);
-  }
-
-  send(server: number, id: number, request: LeaseRequest): void {
-    const lane = this.lane(server);
-    if (this.#closed || !lane.isUp) return;
-    const { breaks } = lane;
-    this.#store.transmit(this, server, request, (reply) => {
-      if (!this.#closed && lane.breaks === breaks) this.#options.onReply(server, id, reply);
-    });
-  }
-
-  close(): Promise<void> {
-    this.#closed = true;
-    this.#store.removeClient(this);
-    return Promise.resolve();
-  }
 }

@@ -11,14 +11,19 @@ const WAITERS = 200;
 /** Starts three nodes, of which `a` holds "x", and counts the votes that one server is asked for. */
 async function heldName() {
   const { shells, start, store } = setUp("long queues");
+  const counts = { votes: 0 };
+  const open = store.open.bind(store);
+  store.open = (options) => {
+    const links = open(options);
+    const send: typeof links.send = (server, id, request) => {
+      if (server === 0 && request.kind === "acquire") counts.votes += request.items.length;
+      links.send(server, id, request);
+    };
+    return { ...links, send };
+  };
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const held = await shells.until(a.strictNames.register("x", a.spawn()));
-  const counts = { votes: 0 };
-  const transmit = store.transmit.bind(store);
-  store.transmit = (links, server, request, answer) => {
-    if (server === 0 && request.kind === "acquire") counts.votes += request.items.length;
-    transmit(links, server, request, answer);
-  };
+  counts.votes = 0;
   const served: number[] = [];
   let queued = 0;
   const takeTurn = async (node: ClusterNode, signal?: AbortSignal) => {

@@ -64,11 +64,7 @@ export class VirtualClock implements Clock {
   /** Runs everything that is due up to and including this time, and advances the clock to it. */
   runUntil(monotonicMs: number): void {
     this.#endTurn();
-    for (;;) {
-      const next = this.nextAtMs;
-      if (next === undefined || next > monotonicMs) break;
-      this.runNext();
-    }
+    while (this.#timers.size > 0 && this.#timers.nextMs <= monotonicMs) this.runNext();
     this.#nowMs = Math.max(this.#nowMs, monotonicMs);
   }
 

@@ -34,7 +34,7 @@ export interface HostService {
   end(): Uint8Array | undefined;
 }
 
-interface BrokerOptions {
+export interface BrokerOptions {
   readonly server: Server;
   readonly port: number;
   /** Unique for each start of a broker. */
@@ -45,7 +45,7 @@ interface BrokerOptions {
   readonly limits: BrokerLimits;
   readonly clock: Clock;
   readonly service: HostService | undefined;
-  onSlowClient(clientName: string, pendingBytes: number): void;
+  onWarning(message: string): void;
 }
 
 /**
@@ -111,7 +111,9 @@ export class Broker {
   }
 
   onSlowClient(clientName: string, pendingBytes: number): void {
-    this.#options.onSlowClient(clientName, pendingBytes);
+    this.#options.onWarning(
+      `The embedded bus disconnected ${clientName}, which was too slow to read its messages (${pendingBytes} bytes were waiting).`,
+    );
   }
 
   /**

@@ -1,25 +1,17 @@
 import { createServer, type Server } from "node:net";
 import { BusClosedError } from "../../kernel/errors/errors.ts";
 import type { Random } from "../../kernel/random.ts";
-import type { Clock } from "../../kernel/time/clock.ts";
-import { Broker, type HostService } from "./broker.ts";
-import type { ReadKey } from "./key.ts";
+import { Broker, type BrokerOptions, type HostService } from "./broker.ts";
 import { BROKER_LIMITS, type BrokerLimits } from "./limits.ts";
 
 /** Never listen on any other address: the broker has no encryption. */
 const LOOPBACK = "127.0.0.1";
 
-interface HostOptions {
-  readonly port: number;
-  /** The client name of this node. */
-  readonly name: string;
-  readonly readKey: ReadKey;
-  readonly clock: Clock;
+interface HostOptions extends Pick<BrokerOptions, "port" | "name" | "readKey" | "clock" | "onWarning"> {
   readonly random: Random;
   readonly limits?: Partial<BrokerLimits> | undefined;
   /** Called when this node becomes the host. */
   readonly beginService: (() => HostService) | undefined;
-  onWarning(message: string): void;
 }
 
 /** Hosts the broker on this node if it can bind the port. The operating system lets only one process bind it. */
@@ -64,7 +56,7 @@ export class Host {
   async #try(): Promise<boolean> {
     if (this.#broker !== undefined) return true;
     if (this.#closed) return false;
-    const { port, name, readKey, clock, random, limits, beginService } = this.#options;
+    const { port, name, readKey, clock, random, limits, beginService, onWarning } = this.#options;
     const server = createServer({ noDelay: true });
     if (!(await listen(server, port))) return false;
     this.#broker = new Broker({
@@ -77,11 +69,7 @@ export class Host {
       limits: { ...BROKER_LIMITS, ...limits },
       clock,
       service: beginService?.(),
-      onSlowClient: (clientName, bytes) => {
-        this.#options.onWarning(
-          `The embedded bus disconnected ${clientName}, which was too slow to read its messages (${bytes} bytes were waiting).`,
-        );
-      },
+      onWarning,
     });
     return true;
   }

@@ -97,7 +97,7 @@ export class NatsBusConnection implements BusConnection {
   readonly #warnings = new WarningFilter(WARNING_SILENCE_MS);
   readonly #allWarnings = new WarningFilter(WARNING_SILENCE_MS, MAX_WARNINGS);
   /** Callbacks that wait for a reconnect. */
-  #connectWaiters: (() => void)[] = [];
+  readonly #connectWaiters: (() => void)[] = [];
   #cancelRecheck: Cancel = () => undefined;
   #isRetryingPermissions = false;
   /** The epoch in which NATS last refused a server query. The next connection may have other permissions. */
@@ -450,9 +450,7 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #wakeWaiting(): void {
-    const waiting = this.#connectWaiters;
-    this.#connectWaiters = [];
-    for (const resume of waiting) resume();
+    for (const resume of this.#connectWaiters.splice(0)) resume();
   }
 
   async #watchClosed(): Promise<void> {
@@ -488,9 +486,8 @@ export class NatsBusConnection implements BusConnection {
   }
 
   #rejectFlushes(): void {
-    const rejects = [...this.#flushes];
+    for (const reject of this.#flushes) reject(new BusClosedError(FLUSH_LOST));
     this.#flushes.clear();
-    for (const reject of rejects) reject(new BusClosedError(FLUSH_LOST));
   }
 
   #warn(message: string): void {

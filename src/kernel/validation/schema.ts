@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "../errors/errors.ts";
 import { redact } from "../errors/redact.ts";
 import { syncResult } from "../user-code.ts";
 import { validateUntilIssues } from "./bounded-issues.ts";
-import { looseFields, valueAt } from "./unknown-fields.ts";
+import { hasMethod, looseFields, valueAt } from "./unknown-fields.ts";
 
 /** A schema that implements Standard Schema version 1, as zod, valibot, arktype and others do. It must validate synchronously. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -129,13 +129,7 @@ const EXPECTED_SCHEMA =
 
 export function isSchema(value: unknown): value is StandardSchema {
   if ((typeof value !== "object" && typeof value !== "function") || value === null) return false;
-  const standard: unknown = "~standard" in value ? value["~standard"] : undefined;
-  return (
-    typeof standard === "object" &&
-    standard !== null &&
-    "validate" in standard &&
-    typeof standard.validate === "function"
-  );
+  return "~standard" in value && hasMethod(value["~standard"], "validate");
 }
 
 function validate(schema: StandardSchema, message: unknown, path: string): ValidationResult {

@@ -5,8 +5,7 @@ export const MAX_NAME_BYTES = 512;
 
 /** Validates a user-supplied name, group or scope. Lone surrogates are rejected, because they have no UTF-8 encoding. */
 export function checkText(value: unknown, path: string, maxBytes = MAX_NAME_BYTES): string {
-  if (typeof value === "string" && value !== "" && isShortEnough(value, maxBytes) && value.isWellFormed())
-    return value;
+  if (isText(value, maxBytes)) return value;
   throw new InvalidArgumentError(
     path,
     value,

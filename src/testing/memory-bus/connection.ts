@@ -209,9 +209,8 @@ export class MemoryConnection implements BusConnection {
   }
 
   #rejectFlushes(): void {
-    const rejects = [...this.#flushes];
-    this.#flushes.clear();
-    for (const reject of rejects)
+    for (const reject of this.#flushes)
       reject(new BusClosedError("The connection to the bus was lost before everything was sent."));
+    this.#flushes.clear();
   }
 }

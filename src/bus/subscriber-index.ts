@@ -26,14 +26,12 @@ export class SubscriberIndex<S> {
   readonly #cache = new Map<string, readonly S[]>();
   #cachedMatches = 0;
   #lastOrder = 0;
-  #size = 0;
 
   add(pattern: string, subscriber: S): void {
     this.#clearCache();
     const subscribers = hasWildcard(pattern)
       ? this.#branchOf(pattern).subscribers
       : getOrCreate(this.#exact, pattern, () => new Set<S>());
-    if (!subscribers.has(subscriber)) this.#size += 1;
     subscribers.add(subscriber);
   }
 
@@ -44,12 +42,8 @@ export class SubscriberIndex<S> {
       return;
     }
     const exact = this.#exact.get(pattern);
-    if (exact?.delete(subscriber) === true) this.#size -= 1;
+    exact?.delete(subscriber);
     if (exact?.size === 0) this.#exact.delete(pattern);
-  }
-
-  get size(): number {
-    return this.#size;
   }
 
   /** Returns every subscriber of the subject, once for each of its patterns that matches. */
@@ -83,7 +77,7 @@ export class SubscriberIndex<S> {
       path.push({ parent, token, branch });
       parent = branch;
     }
-    if (parent.subscribers.delete(subscriber)) this.#size -= 1;
+    parent.subscribers.delete(subscriber);
     for (const { parent, token, branch } of path.reverse())
       if (branch.subscribers.size === 0 && branch.children.size === 0) parent.children.delete(token);
   }

@@ -3,8 +3,10 @@ import { checkKeys, checkWholeNumber } from "../kernel/validation/options.ts";
 import { parseOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
+import { MemoryNetwork } from "./memory-bus.ts";
+import { ProcessClock } from "./process-clock.ts";
 import { Sandbox } from "./sandbox/sandbox.ts";
-import { SimulatedCluster } from "./simulated-cluster.ts";
+import { type ClusterParts, SimulatedCluster } from "./simulated-cluster.ts";
 import { type NodeSetup, type SimulatedNodeOptions, Simulation } from "./simulation.ts";
 import { TimeSkipper } from "./time-skipper.ts";
 
@@ -47,6 +49,8 @@ export interface SimulationReport {
   /** How much virtual time passed, over all seeds, in milliseconds. */
   readonly virtualMs: number;
 }
+
+type CreateClock = ClusterParts["createClock"];
 
 const DEFAULT_SEEDS = 100;
 const DEFAULT_NODES = 3;
@@ -118,19 +122,24 @@ let simulationQueue: Promise<unknown> = Promise.resolve();
  * ```
  */
 export function simulate(options: SimulateOptions): Promise<SimulationReport> {
-  const run = simulationQueue.then(() => runAll(options));
+  return simulateWith((global) => new ProcessClock(global), options);
+}
+
+/** The project's own tests pass clocks that can be busy. */
+export function simulateWith(createClock: CreateClock, options: SimulateOptions): Promise<SimulationReport> {
+  const run = simulationQueue.then(() => runAll(createClock, options));
   simulationQueue = run.catch(() => {});
   return run;
 }
 
-async function runAll(options: SimulateOptions): Promise<SimulationReport> {
+async function runAll(createClock: CreateClock, options: SimulateOptions): Promise<SimulationReport> {
   check(options);
-  const { seed, seeds = DEFAULT_SEEDS, nodes = DEFAULT_NODES } = options;
+  const { seed, seeds = DEFAULT_SEEDS } = options;
   const all = seed === undefined ? Array.from({ length: seeds }, (_, index) => String(index + 1)) : [seed];
   let events = 0;
   let virtualMs = 0;
   for (const each of all) {
-    const world = await runOne(each, nodes, options);
+    const world = await runOne(each, createClock, options);
     events += world.events;
     virtualMs += world.nowMs;
   }
@@ -155,21 +164,25 @@ function check(options: SimulateOptions): void {
   parseOptions({ ...options.options, cluster: "simulated", name: "n1" });
 }
 
-async function runOne(seed: string, nodes: number, options: SimulateOptions): Promise<SimulatedCluster> {
+async function runOne(
+  seed: string,
+  createClock: CreateClock,
+  options: SimulateOptions,
+): Promise<SimulatedCluster> {
   const log: SimulationLine[] = [];
   let failure: { readonly cause: unknown } | undefined;
   let stuckAtMs = Number.POSITIVE_INFINITY;
   const onFailure = (cause: unknown): void => {
     failure ??= { cause };
   };
-  const { delayMs = DEFAULT_DELAY_MS, options: nodeOptions = {} } = options;
+  const { delayMs = DEFAULT_DELAY_MS, nodes = DEFAULT_NODES, options: nodeOptions = {} } = options;
   const skipper = new TimeSkipper();
-  const world: SimulatedCluster = new SimulatedCluster({
+  const parts: ClusterParts = { createClock, createNetwork: (network) => new MemoryNetwork(network) };
+  const world: SimulatedCluster = new SimulatedCluster(parts, {
     skipper,
     seed,
     delayMs,
     bytesPerSecond: options.bytesPerSecond,
-    turnMs: [0, 0],
     onLog: (who, what) => log.push({ atMs: world.nowMs, who, what }),
     isBlocked: () => sandbox.realWork.isPending,
     afterEvent: () => {

@@ -1,32 +1,28 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
 import { launch } from "../api/launch.ts";
 import type { Logger } from "../kernel/logging/logger.ts";
-import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
+import { type Random, SeededRandom } from "../kernel/random.ts";
+import type { Clock } from "../kernel/time/clock.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { defaultResolver, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { MAX_FRAME_BYTES } from "../wire/frame.ts";
-import { flushMicrotasks, repeatInImmediates } from "./flush-microtasks.ts";
-import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
+import { repeatInImmediates } from "./immediates.ts";
+import type { MemoryNetwork, MemoryNetworkOptions } from "./memory-bus.ts";
 import { CuttableLeases } from "./memory-leases.ts";
-import { ProcessClock } from "./process-clock.ts";
+import type { ProcessClock } from "./process-clock.ts";
 import type { TimeSkipper } from "./time-skipper.ts";
 import { VirtualClock } from "./virtual-clock.ts";
 
-interface SimulatedClusterOptions {
+export interface SimulatedClusterOptions {
   readonly seed: string;
   readonly delayMs: readonly [number, number];
-  readonly turnMs: readonly [number, number];
   /** The bandwidth between each node and its server, in each direction. */
   readonly bytesPerSecond?: number | undefined;
-  /** Returns the bus server of the node with this name. By default all nodes share one. */
-  readonly serverOf?: ((name: string) => string) | undefined;
   /** The bus's maximum frame size. By default that of NATS, until a node's `limits.messageBytes` needs more. */
   readonly frameBytes?: number | undefined;
   /** A tracing hook, called with one log line per event. */
   readonly onLog?: ((who: string, what: string, kind: LogKind) => void) | undefined;
-  /** A tracing hook, called for each frame when it arrives or is lost. */
-  readonly onFrame?: ((frame: ObservedFrame) => void) | undefined;
   /** Without it, every heartbeat is played. */
   readonly skipper?: TimeSkipper | undefined;
   /** Called after each event. It throws to abort the run. */
@@ -35,13 +31,19 @@ interface SimulatedClusterOptions {
   readonly isBlocked?: (() => boolean) | undefined;
 }
 
+/** The project's simulator uses subclasses of these parts, which have more faults. */
+export interface ClusterParts<C = ProcessClock, N = MemoryNetwork> {
+  createClock(global: Clock, random: Random): C;
+  createNetwork(options: MemoryNetworkOptions): N;
+}
+
 /** The kind of a log line: an OS process started (`input`), it ended, or any other event (`seen`). */
 type LogKind = "input" | "ended" | "seen";
 
 /** One incarnation of a node. */
-export interface NodeInstance {
+export interface NodeInstance<C = ProcessClock> {
   readonly name: string;
-  readonly clock: ProcessClock;
+  readonly clock: C;
   readonly started: Promise<ClusterNode>;
   readonly startedAtMs: number;
   /** Undefined until the node has joined. */
@@ -54,29 +56,33 @@ export interface NodeInstance {
  * Runs real nodes, as `startNode` creates them, on an in-memory bus in virtual time. Events run one at a time, and all promise
  * callbacks run before the next event.
  */
-export class SimulatedCluster {
+export class SimulatedCluster<
+  C extends ProcessClock = ProcessClock,
+  N extends MemoryNetwork = MemoryNetwork,
+> {
   readonly clock: VirtualClock;
   readonly random: Random;
-  readonly network: MemoryNetwork;
+  readonly network: N;
   /** The number of events that have run. */
   events = 0;
   readonly #options: SimulatedClusterOptions;
-  readonly #running = new Map<string, NodeInstance>();
+  readonly #running = new Map<string, NodeInstance<C>>();
   #incarnations = 0;
-  #duplicates = 0;
 
-  constructor(options: SimulatedClusterOptions) {
+  constructor(
+    protected readonly parts: ClusterParts<C, N>,
+    options: SimulatedClusterOptions,
+  ) {
     this.#options = options;
     this.clock = options.skipper?.clock ?? new VirtualClock();
     this.random = new SeededRandom(options.seed);
     const [min, max] = options.delayMs;
-    this.network = new MemoryNetwork({
+    this.network = parts.createNetwork({
       clock: options.skipper?.clock.transit ?? this.clock,
       random: this.random.fork("network"),
       delayMs: { min, max },
       bytesPerSecond: options.bytesPerSecond,
-      ...(options.frameBytes === undefined ? {} : { maxPayload: options.frameBytes }),
-      onFrame: options.onFrame,
+      maxPayload: options.frameBytes,
     });
   }
 
@@ -85,20 +91,20 @@ export class SimulatedCluster {
   }
 
   /** The nodes whose OS process is running, in the order in which they were started. */
-  get present(): readonly NodeInstance[] {
+  get present(): readonly NodeInstance<C>[] {
     return [...this.#running.values()];
   }
 
-  at(name: string): NodeInstance | undefined {
+  at(name: string): NodeInstance<C> | undefined {
     return this.#running.get(name);
   }
 
   /** Starts a node. A running node with the same name is killed first. */
-  start(name: string, options: Partial<NodeOptions> = {}): NodeInstance {
+  start(name: string, options: Partial<NodeOptions> = {}): NodeInstance<C> {
     this.kill(name);
     this.#incarnations += 1;
     const random = this.random.fork(`incarnation:${name}:${this.#incarnations}`);
-    const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
+    const clock = this.parts.createClock(this.clock, random);
     const resolver = options.resolve ?? defaultResolver;
     const resolve = Object.assign(this.#loggingResolver(name, resolver), { [WRAPPED]: resolver });
     const settings = parseOptions({
@@ -113,12 +119,11 @@ export class SimulatedCluster {
       this.network.maxPayload = MAX_FRAME_BYTES;
     this.#options.skipper?.extend(clock, settings);
     if (options.leases instanceof CuttableLeases) options.leases.processes.set(name, clock);
-    const serverId = this.#options.serverOf?.(name);
-    const bus = this.network.bus(name, { serverId, read: (deliver) => clock.read(deliver) });
+    const bus = this.network.bus(name, { read: (deliver) => clock.read(deliver) });
     const connect: typeof bus.connect = (given) =>
       bus.connect({ ...given, onMessage: (...frame) => clock.enter(() => given.onMessage(...frame)) });
     const started = launch(settings, { clock, random, host: "simulated", bus: { ...bus, connect } });
-    const member: NodeInstance = {
+    const member: NodeInstance<C> = {
       name,
       clock,
       started,
@@ -141,18 +146,6 @@ export class SimulatedCluster {
       },
     );
     return member;
-  }
-
-  /** Starts a second OS process with the name of a running node. */
-  async startNamesake(name: string): Promise<ClusterNode> {
-    this.#duplicates += 1;
-    const label = `${name}, again ${this.#duplicates}`;
-    const random = this.random.fork(`namesake:${label}`);
-    const clock = new ProcessClock(this.clock, this.#turnDurations(random.fork("turns")));
-    const settings = parseOptions({ logger: this.loggerOf(label), cluster: "simulated", name });
-    this.tell(name, "is started once more", "input");
-    const bus = this.network.bus(label, { serverId: this.#options.serverOf?.(name) });
-    return launch(settings, { clock, random, host: "simulated", bus });
   }
 
   /** Kills a node like SIGKILL: it sends no goodbye, and none of its code runs again. */
@@ -195,14 +188,6 @@ export class SimulatedCluster {
     this.#options.onLog?.(who, what, kind);
   }
 
-  /** Advances virtual time by `ms`. */
-  async runFor(ms: number): Promise<void> {
-    const endsAtMs = this.nowMs + ms;
-    await this.#run(() => (this.clock.nextAtMs ?? Number.POSITIVE_INFINITY) > endsAtMs);
-    this.clock.runUntil(endsAtMs);
-    await flushMicrotasks();
-  }
-
   /** Advances virtual time until the promise settles. Returns false if it did not settle within `withinMs`. */
   async runUntilSettled(promise: Promise<unknown>, withinMs: number): Promise<boolean> {
     const endsAtMs = this.nowMs + withinMs;
@@ -211,7 +196,7 @@ export class SimulatedCluster {
       isSettled = true;
     };
     promise.then(mark, mark);
-    await this.#run(
+    await this.run(
       () => {
         if (isSettled) return true;
         this.#options.skipper?.trySkip(this.#running.values(), endsAtMs);
@@ -222,7 +207,7 @@ export class SimulatedCluster {
     return isSettled;
   }
 
-  #run(isOver: () => boolean, isOverInTurn: () => boolean = () => false): Promise<void> {
+  protected run(isOver: () => boolean, isOverInTurn: () => boolean = () => false): Promise<void> {
     return repeatInImmediates(() => {
       this.#options.afterEvent?.();
       if (this.#options.isBlocked?.() === true) return true;
@@ -253,11 +238,6 @@ export class SimulatedCluster {
       else this.tell(name, `the verdict on ${clash.name}: ${toJson(verdict)}`);
       return verdict;
     };
-  }
-
-  #turnDurations(random: Random): () => number {
-    const [least, most] = this.#options.turnMs;
-    return () => (most === 0 ? 0 : least + fraction(random) * (most - least));
   }
 
   /** Returns a logger that writes to the log of the run. */

@@ -21,7 +21,7 @@ export const ALLOWED: readonly Allowance[] = [
     "a secret seed for hashes, which no result depends on",
   ),
   ...allow(
-    "src/testing/flush-microtasks.ts",
+    "src/testing/immediates.ts",
     ["node:timers", "setImmediate"],
     "waits for promises with a real immediate",
   ),

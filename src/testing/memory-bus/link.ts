@@ -16,8 +16,6 @@ export interface LinkSettings {
 class LinkFaults {
   /** The loss rate of each fault that drops frames. */
   readonly lossRates: number[] = [];
-  /** The number of faults that duplicate frames. */
-  duplicates = 0;
   extraDelayMs = 0;
   readonly #losses: Random;
 

@@ -1,11 +1,11 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
+import { MultiServerNetwork } from "../../../tools/sim/cluster/multi-server-network.ts";
 import { type BusHarness, describeBus } from "../../contract/bus.contract.ts";
 import { RealClock } from "../../support/clocks/real-clock.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 
 async function memoryHarness(): Promise<BusHarness> {
-  const network = new MemoryNetwork({ clock: new RealClock(), random: new SeededRandom("contract") });
+  const network = new MultiServerNetwork({ clock: new RealClock(), random: new SeededRandom("contract") });
   const peers: BusPeer[] = [];
   return {
     echoes: false,

@@ -1,16 +1,19 @@
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryNetwork, type MemoryNetworkOptions } from "../../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import {
+  MultiServerNetwork,
+  type MultiServerOptions,
+} from "../../../tools/sim/cluster/multi-server-network.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 
 let clock: VirtualClock;
-let network: MemoryNetwork;
+let network: MultiServerNetwork;
 
-function start(options: Partial<MemoryNetworkOptions> = {}, seed = "seed"): void {
+function start(options: Partial<MultiServerOptions> = {}, seed = "seed"): void {
   clock = new VirtualClock();
-  network = new MemoryNetwork({
+  network = new MultiServerNetwork({
     clock,
     random: new SeededRandom(seed),
     delayMs: { min: 1, max: 10 },

@@ -1,15 +1,21 @@
 import type { Cancel } from "../../../src/kernel/time/clock.ts";
-import type { Job, ProcessClock } from "../../../src/testing/process-clock.ts";
 import { currentProcess } from "../../../src/testing/sandbox/process.ts";
 import type { Sandbox } from "../../../src/testing/sandbox/sandbox.ts";
+import { type SimulateOptions, simulateWith } from "../../../src/testing/simulate.ts";
+import { BusyProcessClock, type Job } from "../../../tools/sim/cluster/busy-process-clock.ts";
 
 interface Named {
   readonly name: string;
 }
 
+/** Like `simulate`, with nodes that can be made busy. */
+export function simulateBusy(options: SimulateOptions) {
+  return simulateWith((global) => new BusyProcessClock(global), options);
+}
+
 /**
- * Makes a node of `simulate` run one synchronous job per turn, until the returned function is called. Call that before the workload
- * ends. The default position is that of a loop of `setImmediate`. Outside `simulate`, use `ProcessClock.keepBusy`.
+ * Makes a node of `simulateBusy` run one synchronous job per turn, until the returned function is called. Call that before the workload
+ * ends. The default position is that of a loop of `setImmediate`. Elsewhere, use `BusyProcessClock.keepBusy`.
  */
 export function keepBusy(node: Named, jobMs: number, position: Job["position"] = "beforeEndOfTurn"): Cancel {
   return clockOf(node).keepBusy({ jobMs, position });
@@ -25,8 +31,8 @@ export function block(node: Named, jobMs: number): void {
   clockOf(node).block(jobMs);
 }
 
-function clockOf({ name }: Named): ProcessClock {
+function clockOf({ name }: Named): BusyProcessClock {
   const clock = (currentProcess()?.sandbox as Sandbox | undefined)?.clockOf(name);
-  if (clock === undefined) throw new Error(`${name} is not a running node of the current simulation`);
-  return clock;
+  if (clock instanceof BusyProcessClock) return clock;
+  throw new Error(`${name} is not a running node of simulateBusy`);
 }

@@ -5,8 +5,8 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import type { Clock } from "../../../src/kernel/time/clock.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "../../../src/node/options.ts";
 import type { Shell } from "../../../src/node/shell.ts";
-import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { MultiServerNetwork } from "../../../tools/sim/cluster/multi-server-network.ts";
 import { pendingStops } from "../memory/leaks.ts";
 
 /** One log entry of a node. */
@@ -19,14 +19,14 @@ export interface LogLine {
 /** A cluster of complete nodes on an in-memory bus, in virtual time. It needs no sockets and no real waiting. */
 export class Shells {
   readonly clock = new VirtualClock();
-  readonly network: MemoryNetwork;
+  readonly network: MultiServerNetwork;
   readonly log: LogLine[] = [];
   readonly #random: SeededRandom;
   readonly #nodes: ClusterNode[] = [];
 
-  constructor(seed: string, options: { readonly advisories?: boolean } = {}) {
+  constructor(seed: string) {
     this.#random = new SeededRandom(seed);
-    this.network = new MemoryNetwork({ clock: this.clock, random: this.#random.fork("network"), ...options });
+    this.network = new MultiServerNetwork({ clock: this.clock, random: this.#random.fork("network") });
     // Stop the nodes after the test, because the leak check finds more in a stopped node.
     pendingStops.push(() => this.#stopAll());
   }

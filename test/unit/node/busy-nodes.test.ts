@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { expect, test, vi } from "vitest";
 import { type ClusterNode, defineObject, defineService } from "../../../src/index.ts";
-import { type Simulation, simulate } from "../../../src/testing.ts";
-import { betweenJobs, block, keepBusy } from "../../support/clocks/busy-node.ts";
+import type { Simulation } from "../../../src/testing.ts";
+import { betweenJobs, block, keepBusy, simulateBusy } from "../../support/clocks/busy-node.ts";
 
 type Nodes = readonly [busy: ClusterNode, idle: ClusterNode, third: ClusterNode];
 type Position = Parameters<typeof keepBusy>[2];
@@ -20,7 +20,7 @@ async function whileBusy(
   workload: (nodes: Nodes, sim: Simulation) => Promise<void>,
   options = {},
 ) {
-  await simulate({
+  await simulateBusy({
     seeds: 1,
     options,
     async workload(sim) {
@@ -68,7 +68,7 @@ test.each(JOBS)(
 test.each([[[1_000]], [[1_000, 150]], [[1_000, 300]], [[400, 400]]])(
   "M1: a busy node keeps a peer that reconnects during jobs of %j ms",
   async (jobsMs) => {
-    await simulate({
+    await simulateBusy({
       seeds: 1,
       async workload(sim) {
         const [busy, peer] = sim.nodes as unknown as Nodes;
@@ -239,7 +239,7 @@ test("a new node meets one with jobs of 6 s if deadAfterMs is raised", () =>
   ));
 
 test("a free lock is granted at once when two busy nodes have become idle", () =>
-  simulate({
+  simulateBusy({
     seeds: 1,
     async workload(sim) {
       const [a, b] = sim.nodes as unknown as Nodes;
@@ -258,7 +258,7 @@ test("a free lock is granted at once when two busy nodes have become idle", () =
   }));
 
 test("a node keeps its strict names while the callbacks of ten locks each block it", () =>
-  simulate({
+  simulateBusy({
     seeds: 1,
     async workload(sim) {
       const [node] = sim.nodes as unknown as Nodes;
@@ -276,7 +276,7 @@ test("a node keeps its strict names while the callbacks of ten locks each block 
   }));
 
 test("a stream gives many items between two jobs of a handler", () =>
-  simulate({
+  simulateBusy({
     seeds: 1,
     async workload(sim) {
       const [busy, idle] = sim.nodes as unknown as Nodes;
@@ -313,7 +313,7 @@ test("a busy node does not warn that a healthy store has never answered", async 
 });
 
 test("a node keeps its strict names while the sources of many streams compute", { tags: "slow" }, () =>
-  simulate({
+  simulateBusy({
     seeds: 1,
     async workload(sim) {
       const [node] = sim.nodes as unknown as Nodes;

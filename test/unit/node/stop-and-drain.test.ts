@@ -11,7 +11,7 @@ import { Shells } from "../../support/clusters/shells.ts";
 describe("stopping a node", () => {
   test("a call to a node that stopped while the caller was paused reports that it has not run", async () => {
     const shells = new Shells("stalled caller");
-    const clock = new ProcessClock(shells.clock, () => 0);
+    const clock = new ProcessClock(shells.clock);
     const caller = await shells.start("caller", {}, clock);
     const callee = await shells.start("callee");
     const handled: unknown[] = [];

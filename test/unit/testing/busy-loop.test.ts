@@ -1,8 +1,7 @@
 import { expect, test } from "vitest";
-import { ProcessClock } from "../../../src/testing/process-clock.ts";
-import { simulate } from "../../../src/testing/simulate.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { betweenJobs, keepBusy } from "../../support/clocks/busy-node.ts";
+import { BusyProcessClock } from "../../../tools/sim/cluster/busy-process-clock.ts";
+import { betweenJobs, keepBusy, simulateBusy } from "../../support/clocks/busy-node.ts";
 
 test.each([
   ["amongTimers", { timer: 100, read: 100, endOfTurn: 200, nested: 300 }],
@@ -10,7 +9,7 @@ test.each([
   ["afterEndOfTurn", { timer: 100, read: 100, endOfTurn: 100, nested: 200 }],
 ] as const)("a busy loop runs one job per turn, %s", (position, expected) => {
   const global = new VirtualClock();
-  const clock = new ProcessClock(global, () => 0);
+  const clock = new BusyProcessClock(global);
   const seen: Record<string, number> = {};
   const note = (what: string): void => {
     seen[what] = clock.now().monotonicMs;
@@ -29,7 +28,7 @@ test.each([
 });
 
 test("a busy node gets replies of the bus and of lease servers only between jobs", async () => {
-  await simulate({
+  await simulateBusy({
     seeds: 1,
     nodes: 2,
     async workload(sim) {

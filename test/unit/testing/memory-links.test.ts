@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { simulate } from "../../../src/testing/simulate.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { MultiServerNetwork } from "../../../tools/sim/cluster/multi-server-network.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 
 /** One byte per millisecond, so a frame of 100 bytes takes 100 ms. */
@@ -10,12 +10,12 @@ const SLOW = { bytesPerSecond: 1_000 };
 const FRAME = "x".repeat(100);
 
 let clock: VirtualClock;
-let network: MemoryNetwork;
+let network: MultiServerNetwork;
 let seen: string[];
 
 beforeEach(() => {
   clock = new VirtualClock();
-  network = new MemoryNetwork({ clock, random: new SeededRandom("links"), delayMs: { min: 0, max: 0 } });
+  network = new MultiServerNetwork({ clock, random: new SeededRandom("links"), delayMs: { min: 0, max: 0 } });
   seen = [];
 });
 
@@ -23,7 +23,11 @@ function note(what: string): void {
   seen.push(`${what} at ${clock.now().monotonicMs}`);
 }
 
-function connect(name: string, options: Parameters<MemoryNetwork["bus"]>[1], ...subjects: string[]): BusPeer {
+function connect(
+  name: string,
+  options: Parameters<MultiServerNetwork["bus"]>[1],
+  ...subjects: string[]
+): BusPeer {
   const peer = new BusPeer(name);
   const connection = network.bus(name, options).connectNow({
     ...peer.options({ clock }),

@@ -1,9 +1,9 @@
-import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import type { FullNodeCluster } from "../cluster/full-node-cluster.ts";
 import type { ObjectTestPlan } from "./plan.ts";
 
 /** The state that the checkers of one object simulation share. */
 export interface ObjectSimulationContext {
-  readonly cluster: SimulatedCluster;
+  readonly cluster: FullNodeCluster;
   readonly plan: ObjectTestPlan;
   readonly coveragePoints: Set<string>;
   /** Whether the plan's only faults are graceful shutdowns and slightly slow links. */

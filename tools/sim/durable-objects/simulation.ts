@@ -3,8 +3,9 @@ import { pause } from "../../../src/kernel/time/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
-import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { InvariantViolation } from "../checking/violation.ts";
+import { FullNodeCluster } from "../cluster/full-node-cluster.ts";
 import { TraceHash } from "../determinism/trace-hash.ts";
 import { INVARIANT_NO_UNCAUGHT_EXCEPTIONS } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
@@ -43,7 +44,7 @@ const CALL_FROM_STOP_HOOK_DEADLINE_MS = 500;
  * observations.
  */
 export class DurableObjectSimulation implements ObjectSimulationContext {
-  readonly cluster: SimulatedCluster;
+  readonly cluster: FullNodeCluster;
   readonly plan: ObjectTestPlan;
   readonly callHistory: ObjectCallHistory;
   readonly store: UnreliableObjectStore;
@@ -72,7 +73,7 @@ export class DurableObjectSimulation implements ObjectSimulationContext {
         const mentionedNamesAndIds = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
         tracer({ atMs: this.cluster.nowMs, diagramColumnIndex, kind, text: what, mentionedNamesAndIds });
       });
-    this.cluster = new SimulatedCluster({
+    this.cluster = new FullNodeCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: [0, 0],

@@ -1,9 +1,10 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
-import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { ContactHistory } from "../checking/contact-history.ts";
 import { brokerIndexOfNode, maxNetworkDelayMs } from "../checking/network-bounds.ts";
 import { InvariantViolation } from "../checking/violation.ts";
+import { FullNodeCluster } from "../cluster/full-node-cluster.ts";
+import type { ServerLink } from "../cluster/servers.ts";
 import { TraceHash } from "../determinism/trace-hash.ts";
 import type { TestPlan } from "../plans/plan.ts";
 import type { PlannedFault } from "../plans/plan-faults.ts";
@@ -42,7 +43,7 @@ interface FaultPeriod {
  */
 export class SimulationRecorder {
   readonly plan: TestPlan;
-  readonly cluster: SimulatedCluster;
+  readonly cluster: FullNodeCluster;
   readonly isNetworkLossless: boolean;
   /** The longest delay that the plan's network adds to a frame. */
   readonly maxNetworkDelayMs: number;
@@ -73,7 +74,7 @@ export class SimulationRecorder {
     const { network } = plan;
     this.networkTrafficChecker = network && new TrafficChecker(this);
     const resentFrames = new RetransmissionChecker(this);
-    this.cluster = new SimulatedCluster({
+    this.cluster = new FullNodeCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: plan.turnMs,

@@ -2,7 +2,6 @@ import { controlMessages } from "../../../src/features/pubsub/bus/protocol.ts";
 import { MalformedError } from "../../../src/kernel/errors/malformed.ts";
 import { nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import { clusterMessages } from "../../../src/machine/protocol.ts";
-import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import { flowMessages } from "../../../src/wire/flow-messages.ts";
 import {
   FLOW_FAMILY,
@@ -15,6 +14,7 @@ import {
 } from "../../../src/wire/frame.ts";
 import { preludes, userMessages } from "../../../src/wire/message-wire.ts";
 import { ownMessage, readPayload } from "../../../src/wire/payload.ts";
+import type { ObservedFrame } from "../cluster/multi-server-network.ts";
 import type { TestPlan } from "../plans/plan.ts";
 import { type TraceLineListener, traceMessages } from "../state-machine/trace-lines.ts";
 import { isNumberedMessage } from "./messaging/numbered-message.ts";

@@ -1,6 +1,6 @@
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
-import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
 import { LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "../checking/busy-bounds.ts";
+import { JOB_POSITIONS } from "../cluster/busy-process-clock.ts";
 import { pickBusyNodes, SLOWEST_JOB } from "../plans/busy-nodes.ts";
 import type { RandomPicker } from "../plans/random-picker.ts";
 import { type LeaseFault, type LeaseTestPlan, MAX_PLAN_MS } from "./plan.ts";

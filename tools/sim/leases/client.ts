@@ -4,8 +4,8 @@ import type { LeaseEffect, LeaseInput } from "../../../src/lease/quorum/types.ts
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { MAX_CLOCK_STEP_MS, TICK_MS } from "../../../src/monitor/limits.ts";
 import { ObservedClock } from "../../../src/monitor/observed-clock.ts";
-import type { Job } from "../../../src/testing/process-clock.ts";
-import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
+import type { Job } from "../cluster/busy-process-clock.ts";
+import { SkewedClock } from "../cluster/skewed-clock.ts";
 import { CLOCK_RESOLUTION_MS, EventLoop } from "../state-machine/event-loop.ts";
 import type { LeaseFault } from "./plan.ts";
 

@@ -3,7 +3,7 @@ import type { ServerData } from "../../../src/lease/memory/data.ts";
 import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
 import type { LeaseReply, LeaseRequest } from "../../../src/lease/requests.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
+import { SkewedClock } from "../cluster/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 /** The uptime of the lease servers at the start of a simulation. */

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
 import { detectionMs, LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS } from "../checking/busy-bounds.ts";
+import { JOB_POSITIONS } from "../cluster/busy-process-clock.ts";
 import { LIVENESS_WORKLOAD, parsePlanForWorkload } from "../plans/base-plan.ts";
 import { compareByTime } from "../plans/generate.ts";
 import { jobSchemaFields } from "../plans/plan-fields.ts";

@@ -1,6 +1,6 @@
 import { RollcallError, TimeoutError } from "../../../src/kernel/errors/errors.ts";
 import { pause } from "../../../src/kernel/time/clock.ts";
-import type { Job } from "../../../src/testing/process-clock.ts";
+import type { Job } from "../cluster/busy-process-clock.ts";
 import { runObjectSimulation } from "../durable-objects/run.ts";
 import type { SimulationResult } from "../runner/run.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";

@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { ObjectStore } from "../../../src/features/objects/store.ts";
 import type { NodeOptions } from "../../../src/node/options.ts";
-import type { ProcessClock } from "../../../src/testing/process-clock.ts";
+import type { BusyProcessClock } from "../cluster/busy-process-clock.ts";
 import { DurableObjectSimulation } from "../durable-objects/simulation.ts";
 import { OBJECTS_WORKLOAD } from "../plans/base-plan.ts";
 import type { TraceLineListener } from "../state-machine/trace-lines.ts";
@@ -47,7 +47,7 @@ export class LivenessSimulation extends DurableObjectSimulation {
     return node;
   }
 
-  clockOf(index: number): ProcessClock {
+  clockOf(index: number): BusyProcessClock {
     const clock = this.cluster.at(`n${index}`)?.clock;
     if (clock === undefined) throw new Error(`n${index} is not running`);
     return clock;

@@ -1,5 +1,5 @@
-import { JOB_POSITIONS, type Job } from "../../../src/testing/process-clock.ts";
 import { detectionMs, LOSS_RANGE_MS, longestJobMs, MAX_JOB_MS, settleMs } from "../checking/busy-bounds.ts";
+import { JOB_POSITIONS, type Job } from "../cluster/busy-process-clock.ts";
 import { compareByTime } from "./generate.ts";
 import type { TestPlan } from "./plan.ts";
 import type { PlannedFault } from "./plan-faults.ts";

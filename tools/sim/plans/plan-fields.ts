@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
+import { JOB_POSITIONS } from "../cluster/busy-process-clock.ts";
 
 /** The index of a node, or of a process on its node. */
 export const indexSchema = z.number().int().min(0).max(63);

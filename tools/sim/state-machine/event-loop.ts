@@ -1,18 +1,18 @@
 import type { Clock } from "../../../src/kernel/time/clock.ts";
 import { DeadlineTimer } from "../../../src/runtime/scheduling/deadline-timer.ts";
-import { ProcessClock } from "../../../src/testing/process-clock.ts";
-import type { SkewedClock } from "../../../src/testing/skewed-clock.ts";
+import { BusyProcessClock } from "../cluster/busy-process-clock.ts";
+import type { SkewedClock } from "../cluster/skewed-clock.ts";
 
 /** A shorter delay would not advance time, and the timer would fire in an endless loop. */
 export const CLOCK_RESOLUTION_MS = 0.001;
 
 /** The event loop and the production timer around a bare state machine. A node gets one when it first becomes busy. */
-export class EventLoop extends ProcessClock {
+export class EventLoop extends BusyProcessClock {
   readonly timer: DeadlineTimer;
   #isInCallback = false;
 
   constructor(global: Clock, local: SkewedClock, onDue: () => void, onLateTurn: () => void) {
-    super(global, () => 0);
+    super(global);
     const globalDelay = (ms: number): number => local.globalDelayUntil(local.now().monotonicMs + ms);
     const clock: Clock = {
       now: () => local.now(),

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { JOB_POSITIONS } from "../../../src/testing/process-clock.ts";
+import { JOB_POSITIONS } from "../cluster/busy-process-clock.ts";
 import { parsePlanForWorkload, STREAMS_WORKLOAD } from "../plans/base-plan.ts";
 import { compareByTime } from "../plans/generate.ts";
 import { RandomPicker } from "../plans/random-picker.ts";

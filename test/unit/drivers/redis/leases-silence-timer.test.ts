@@ -1,12 +1,12 @@
 import { expect, test, vi } from "vitest";
 import { SilenceTimer } from "../../../../src/drivers/redis/leases/silence-timer.ts";
-import { ProcessClock } from "../../../../src/testing/process-clock.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+import { BusyProcessClock } from "../../../../tools/sim/cluster/busy-process-clock.ts";
 
 /** Stalls a node with a request in flight, and returns how many silences are reported in the turn in which it runs `read`. */
 function silencesAfterStall(read: (timer: SilenceTimer, sentMs: number) => void): number {
   const time = new VirtualClock();
-  const clock = new ProcessClock(time, () => 0);
+  const clock = new BusyProcessClock(time);
   const onSilence = vi.fn();
   const timer = new SilenceTimer(clock, 6_000, onSilence);
   const sentMs = timer.sent();

@@ -33,7 +33,7 @@ test.each([
   "a caller that was frozen during a service instance's %s() can still call the service (it %s) (guarantee V2)",
   async (how, _, hasCalled) => {
     const cluster = new ServiceCluster("stalled caller");
-    const clock = new ProcessClock(cluster.clock, () => 0);
+    const clock = new ProcessClock(cluster.clock);
     const caller = await cluster.start("caller", {}, clock);
     for (const name of "ab") await cluster.add(name, Echo);
     const callBoth = () => Promise.all([1, 2, 3, 4].map((value) => caller.service(Echo).echo(value)));
@@ -61,7 +61,7 @@ test.each<[string, (node: ClusterNode) => Promise<unknown>]>([
   "a frozen caller fails over from a drained service node even if the drain %s (guarantee V2)",
   async (_, leave) => {
     const cluster = new ServiceCluster("short drain");
-    const clock = new ProcessClock(cluster.clock, () => 0);
+    const clock = new ProcessClock(cluster.clock);
     const caller = await cluster.start("caller", {}, clock);
     for (const name of "ab") await cluster.add(name, Echo);
     clock.pause();

@@ -90,7 +90,7 @@ describe("abandoned calls", () => {
 
   test("a call that failed because its target node froze is not run when that node resumes", async () => {
     const shells = new Shells("seemed dead");
-    const clock = new ProcessClock(shells.clock, () => 0);
+    const clock = new ProcessClock(shells.clock);
     const a = await shells.start("a");
     const b = await shells.start("b", {}, clock);
     const begun: unknown[] = [];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { NoQuorumError } from "../../../../src/kernel/errors/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
-import { ProcessClock } from "../../../../src/testing/process-clock.ts";
+import { BusyProcessClock } from "../../../../tools/sim/cluster/busy-process-clock.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 test("a lease request with the default timeout succeeds although idle lease servers are briefly unavailable", async () => {
@@ -98,7 +98,7 @@ test.each([
 
 test("a node that blocks while it connects for its first lock logs no warning", async () => {
   const { shells, store } = setUp("busy start", 1);
-  const clock = new ProcessClock(shells.clock, () => 0);
+  const clock = new BusyProcessClock(shells.clock);
   const open = (options: LeaseOpenOptions) => {
     options.onConnecting?.(0);
     // The login takes two round trips, and the node blocks during the first.

@@ -1,5 +1,5 @@
-import type { ObservedFrame } from "../../../../src/testing/memory-bus.ts";
 import { readFrame } from "../../../../src/wire/frame.ts";
+import type { ObservedFrame } from "../../cluster/multi-server-network.ts";
 import type { SimulationRecorder } from "../simulation-recorder.ts";
 
 /** On a healthy connection, the bus confirms a frame within this time. */

@@ -1,8 +1,8 @@
 import { clusterMessages } from "../../../../src/machine/protocol.ts";
-import type { ObservedFrame } from "../../../../src/testing/memory-bus.ts";
-import type { SimulatedCluster } from "../../../../src/testing/simulated-cluster.ts";
 import { readFrame, readSegments, STATE_FAMILY } from "../../../../src/wire/frame.ts";
 import { MAX_FAILURE_DETECTION_MS } from "../../checking/time-bounds.ts";
+import type { FullNodeCluster } from "../../cluster/full-node-cluster.ts";
+import type { ObservedFrame } from "../../cluster/multi-server-network.ts";
 
 /** How long the traffic of the idle cluster is counted. */
 export const IDLE_TRAFFIC_WINDOW_MS = 5_000;
@@ -20,7 +20,7 @@ const TOLERATED_EXTRA_SNAPSHOT_ENTRIES = 10;
 
 /** The part of `SimulationRecorder` that the traffic checks need. */
 interface TrafficCheckerContext {
-  readonly cluster: SimulatedCluster;
+  readonly cluster: FullNodeCluster;
   worstFaultSeveritySince(fromMs: number, names: readonly string[]): string | undefined;
   recordCoverage(name: string): void;
   reportViolation(invariant: string, details: string): void;

@@ -1,9 +1,9 @@
-import { SubscriberIndex } from "../../bus/subscriber-index.ts";
-import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
-import type { Clock } from "../../kernel/time/clock.ts";
-import type { MemoryConnection, MemorySubscription } from "./connection.ts";
-import { once } from "./once.ts";
-import { Pipe, type PipeShape, through } from "./pipe.ts";
+import { SubscriberIndex } from "../../../src/bus/subscriber-index.ts";
+import { InvalidArgumentError } from "../../../src/kernel/errors/errors.ts";
+import type { Clock } from "../../../src/kernel/time/clock.ts";
+import type { MemoryConnection, MemorySubscription } from "../../../src/testing/memory-bus/connection.ts";
+import { once } from "../../../src/testing/memory-bus/once.ts";
+import { Pipe, type PipeShape } from "../../../src/testing/memory-bus/pipe.ts";
 
 /** One direction of the link between two bus servers: a route, a gateway or a leaf connection. */
 class Route extends Pipe {
@@ -44,16 +44,16 @@ export interface ServerLink {
   break(): () => void;
 }
 
-/** A subscription that has ended, while some servers have not learned that yet. */
+/** A subscription that has ended, while some other servers have not learned that yet. */
 interface EndedSubscription {
   readonly connection: MemoryConnection;
   readonly serverId: string;
-  /** The linked servers that have learned it. Undefined until the subscriber's own server has. */
-  informed: Set<string> | undefined;
+  /** The linked servers that have learned it. */
+  readonly informed: Set<string>;
 }
 
 /**
- * The links between the servers of a `MemoryNetwork`. As in NATS, a frame crosses at most one. Servers without a declared link
+ * The links between the servers of a `MultiServerNetwork`. As in NATS, a frame crosses at most one. Servers without a declared link
  * reach each other at once.
  */
 export class Servers {
@@ -67,11 +67,7 @@ export class Servers {
 
   link(left: string, right: string, shape: PipeShape): ServerLink {
     if (left === right || this.route(left, right) !== undefined)
-      throw new InvalidArgumentError(
-        "MemoryNetwork.linkServers",
-        right,
-        `a server not yet linked to ${left}`,
-      );
+      throw new InvalidArgumentError("linkServers", right, `a server not yet linked to ${left}`);
     const routes = [this.#addRoute(left, right, shape), this.#addRoute(right, left, shape)] as const;
     const fault = (begin: "stall" | "break", end: "resume" | "repair") => (): (() => void) => {
       for (const route of routes) route[begin]();
@@ -96,37 +92,27 @@ export class Servers {
     return this.#routes.get(from)?.get(to);
   }
 
-  /**
-   * Spreads the end of a subscription. The news follows the subscriber's last frames, so that "no responders" cannot overtake
-   * them in a queue.
-   */
+  /** Spreads the end of a subscription from the subscriber's server, behind its last frames. */
   unsubscribed({ connection, pattern }: MemorySubscription): void {
-    const { serverId, socket } = connection;
-    const routes = this.#routes.get(serverId) ?? new Map<string, Route>();
-    if (socket === undefined && routes.size === 0) return;
-    const ended: EndedSubscription = { connection, serverId, informed: undefined };
+    const { serverId } = connection;
+    const routes = this.#routes.get(serverId);
+    if (routes === undefined) return;
+    const ended: EndedSubscription = { connection, serverId, informed: new Set() };
     this.#ended.add(pattern, ended);
-    through(socket?.up, 0, () => {
-      const informed = new Set<string>();
-      ended.informed = informed;
-      if (routes.size === 0) this.#ended.remove(pattern, ended);
-      for (const [other, route] of routes) {
-        route.send(0, () => {
-          if (informed.add(other).size === routes.size) this.#ended.remove(pattern, ended);
-        });
-      }
-    });
+    for (const [other, route] of routes) {
+      route.send(0, () => {
+        if (ended.informed.add(other).size === routes.size) this.#ended.remove(pattern, ended);
+      });
+    }
   }
 
-  /** The connections whose subscription to the subject has ended, but is still known to the given server. */
+  /** The connections of other servers whose subscription to the subject has ended, but is still known to the given server. */
   staleSubscribers(subject: string, serverId: string): MemoryConnection[] {
     return this.#ended
       .match(subject)
-      .filter(({ informed, serverId: own }) => {
-        const route = this.route(own, serverId);
-        if (route === undefined) return informed === undefined;
-        return !route.isBroken && informed?.has(serverId) !== true;
-      })
+      .filter(
+        (each) => this.route(each.serverId, serverId)?.isBroken === false && !each.informed.has(serverId),
+      )
       .map(({ connection }) => connection);
   }
 

@@ -1,4 +1,4 @@
-import type { Clock, Now } from "../kernel/time/clock.ts";
+import type { Clock, Now } from "../../../src/kernel/time/clock.ts";
 
 /** The clocks of one node. They may run fast or slow, and the wall clock may jump. The monotonic clock never goes back. */
 export class SkewedClock {

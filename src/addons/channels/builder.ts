@@ -58,7 +58,8 @@ export class Builder {
   }
 
   to(topic: string) {
-    const { emitter, history, members, routes } = this.#server.services;
+    const { services, users } = this.#server;
+    const { emitter, history, routes } = services;
     const definition = routes.find(topic)?.route;
     if (definition === undefined)
       throw new InvalidArgumentError(
@@ -68,7 +69,7 @@ export class Builder {
       );
     const isPlain = definition.kind === "channel" && !definition.history;
     const lastSaved = (): string | undefined =>
-      definition.kind === "channel" && definition.history ? history().lastSaved(topic) : undefined;
+      definition.kind === "channel" && definition.history ? history().appender.lastSaved(topic) : undefined;
     const target = (): Target => {
       if (definition.kind === "channel") return { topic, definition };
       throw new InvalidArgumentError("topic", topic, "a topic that matches a pattern given to channel()");
@@ -77,7 +78,7 @@ export class Builder {
       broadcast: (event: string, payload: unknown) => emitter.broadcast(target(), event, payload),
       send: (userId: string, event: string, payload: unknown) =>
         emitter.emit(target(), event, payload, (json) =>
-          members.publish(
+          users.send(
             { kind: "send", topic, userId: checkUserId(userId), event, json, after: lastSaved() },
             isPlain,
           ),
@@ -86,7 +87,7 @@ export class Builder {
         if (message !== undefined && typeof message !== "string")
           throw new InvalidArgumentError("message", message, "a string");
         const removal = { message: reasonOf(message), after: lastSaved(), isEarly: false };
-        members.publish({ kind: "remove", topic, userId: checkUserId(userId), ...removal }, isPlain);
+        users.send({ kind: "remove", topic, userId: checkUserId(userId), ...removal }, isPlain);
       },
     };
   }

@@ -1,4 +1,4 @@
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 import { monotonicNow } from "../../kernel/time/clock.ts";
 import { systemClock } from "../web/system-clock.ts";
 
@@ -22,6 +22,11 @@ export function randomTexts(bytes: number): () => string {
     used += bytes;
     return pool.toString("base64url", used - bytes, used);
   };
+}
+
+/** Returns the first characters of the SHA-256 of a value's JSON, as base64url. */
+export function digestOf(value: unknown, chars: number): string {
+  return createHash("sha256").update(JSON.stringify(value)).digest("base64url").slice(0, chars);
 }
 
 /** Rejects if a callback of the application has not settled after `limits.connectMs`. */

@@ -1,26 +1,14 @@
 import { createHash } from "node:crypto";
-import type { ClusterNode, Logger, ObjectStore, Routing } from "../../index.ts";
+import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
 import { checkKeys } from "../../kernel/validation/options.ts";
-import { type ChannelLimits, checkLimits } from "./limits/limits.ts";
-import { type OriginCheck, originCheck } from "./transports/origin.ts";
+import { checkLimits } from "./limits/limits.ts";
+import { originCheck } from "./transports/origin.ts";
 import type { ChannelsOptions } from "./types.ts";
 
 /** The validated options of `createChannels`, with defaults. */
-export interface Settings {
-  readonly node: ClusterNode;
-  readonly connect: ChannelsOptions<unknown>["connect"];
-  readonly store: ObjectStore | undefined;
-  readonly path: string;
-  readonly name: string;
-  /** `createPubSub` checks it. */
-  readonly routing: Routing | undefined;
-  readonly judgeOrigin: OriginCheck;
-  readonly limits: ChannelLimits;
-  /** Never throws. */
-  readonly logger: Logger;
-}
+export type Settings = Readonly<ReturnType<typeof parseOptions>>;
 
 const KEYS = new Set(["connect", "store", "path", "origins", "limits", "name", "logger", "routing"]);
 const DEFAULT_PATH = "/socket";
@@ -28,7 +16,7 @@ const PATH = /^(?:\/[^/?#\s]+)+$/;
 const LEVELS = ["debug", "info", "warn", "error"] as const;
 
 /** @throws InvalidArgumentError */
-export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown>): Settings {
+export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown>) {
   if (typeof node?.spawn !== "function")
     throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
   checkKeys(options, KEYS, "createChannels()");
@@ -57,6 +45,7 @@ export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown
     store,
     path,
     name: options.name ?? defaultName(path),
+    // `createPubSub` checks it.
     routing: options.routing,
     judgeOrigin: originCheck(options.origins),
     limits: checkLimits(options.limits),

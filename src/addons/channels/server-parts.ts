@@ -3,7 +3,6 @@ import type { WarnIfSlow } from "../../kernel/internal-symbols.ts";
 import type { RoomTraffic } from "../web/room-traffic.ts";
 import type { PushSender } from "./broadcast/push-sender.ts";
 import type { Topics } from "./broadcast/topics.ts";
-import type { Members } from "./broadcast/user-channels.ts";
 import type { Definition } from "./definitions.ts";
 import type { History } from "./history/history.ts";
 import type { JoinBudget } from "./limits/join-budget.ts";
@@ -28,7 +27,6 @@ export interface Services {
   readonly rules: SessionRules;
   readonly emitter: PushSender;
   readonly topics: Topics;
-  readonly members: Members;
   readonly presence: Presence;
   readonly routing?: Routing | undefined;
   readonly presenceFeeds: PresenceFeeds;

@@ -14,52 +14,39 @@ const BATCH = { channels: 100, everyMs: 50 } as const;
 /**
  * Has all clients join their topics again after this node may have missed messages. A page then reloads its data or recovers from
  * the history, and `join` refuses a user whose removal was missed.
+ *
+ * @throws LimitExceededError over `limits.watches`
  */
-export class GapRejoins {
-  readonly #node: ClusterNode;
-  readonly #clients: Clients;
-  readonly #signal: AbortSignal;
-  #isDue = false;
-  #isRunning = false;
+export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: AbortSignal): void {
+  const untilConnected = () => node.flushed(asInternal({ signal, timeoutMs: Number.POSITIVE_INFINITY }));
+  let isDue = false;
+  let isRunning = false;
 
-  constructor(node: ClusterNode, clients: Clients, signal: AbortSignal) {
-    this.#node = node;
-    this.#clients = clients;
-    this.#signal = signal;
-  }
-
-  /** @throws LimitExceededError over `limits.watches` */
-  start(): void {
-    // This and the waits below fail only when the node or the server has stopped.
-    this.#follow(this.#node.watchNodes(asInternal({ signal: this.#signal }))).catch(() => undefined);
-  }
-
-  async #follow(events: AsyncIterable<NodeEvent>): Promise<void> {
+  async function follow(events: AsyncIterable<NodeEvent>): Promise<void> {
     for await (const { kind } of events) {
-      if (kind === "gap" || kind === "resync") this.#rejoinAll().catch(() => undefined);
-      else if (kind === "down") this.#rejoinIfCutOff().catch(() => undefined);
+      if (kind === "gap" || kind === "resync") rejoinAll().catch(() => undefined);
+      else if (kind === "down") rejoinIfCutOff().catch(() => undefined);
     }
   }
 
   /** A peer that broadcasts and leaves while this node is off the bus never returns, so it causes no `gap`. */
-  async #rejoinIfCutOff(): Promise<void> {
-    const { reconnects } = this.#node.stats();
-    await this.#untilConnected();
-    if (this.#node.stats().reconnects > reconnects) await this.#rejoinAll();
+  async function rejoinIfCutOff(): Promise<void> {
+    const { reconnects } = node.stats();
+    await untilConnected();
+    if (node.stats().reconnects > reconnects) await rejoinAll();
   }
 
-  async #rejoinAll(): Promise<void> {
-    this.#isDue = true;
-    if (this.#isRunning) return;
-    this.#isRunning = true;
-    const signal = this.#signal;
-    while (this.#isDue && !signal.aborted) {
+  async function rejoinAll(): Promise<void> {
+    isDue = true;
+    if (isRunning) return;
+    isRunning = true;
+    while (isDue && !signal.aborted) {
       // A page that reloads while broadcasts still skip this node would have to do so again.
-      await this.#untilConnected();
-      await this.#node.settled({ signal, timeoutMs: SETTLE_MS }).catch(() => undefined);
+      await untilConnected();
+      await node.settled({ signal, timeoutMs: SETTLE_MS }).catch(() => undefined);
       await pause(systemClock(), GATHER_MS, signal);
-      this.#isDue = false;
-      const joined = this.#clients.connections.flatMap(({ channels }) =>
+      isDue = false;
+      const joined = clients.connections.flatMap(({ channels }) =>
         [...channels.values()].filter(({ isJoined }) => isJoined),
       );
       while (joined.length > 0 && !signal.aborted) {
@@ -67,10 +54,9 @@ export class GapRejoins {
         await pause(systemClock(), BATCH.everyMs, signal);
       }
     }
-    this.#isRunning = false;
+    isRunning = false;
   }
 
-  #untilConnected(): Promise<void> {
-    return this.#node.flushed(asInternal({ signal: this.#signal, timeoutMs: Number.POSITIVE_INFINITY }));
-  }
+  // This and the waits above fail only when the node or the server has stopped.
+  follow(node.watchNodes(asInternal({ signal }))).catch(() => undefined);
 }

@@ -1,24 +1,23 @@
 import type { Logger } from "../../../index.ts";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
-import { isPlainObject } from "../../../kernel/validation/unknown-fields.ts";
+import { isPlainObject, isRecord } from "../../../kernel/validation/unknown-fields.ts";
 import { toJson } from "../../web/plain-json.ts";
 import type { RoomTraffic } from "../../web/room-traffic.ts";
 import type { ChannelDefinition } from "../definitions.ts";
+import type { History } from "../history/history.ts";
 import { checkFrameSize } from "../protocol/wire.ts";
 import { andThen, validate } from "../schema.ts";
 import type { Counts } from "../stats.ts";
-import type { Receiver } from "./topics.ts";
+import type { Receiver, Topics } from "./topics.ts";
 
 interface EmitterParts {
-  readonly outboundBytes: number;
+  readonly limits: { readonly outboundBytes: number };
   readonly logger: Logger;
   readonly counts: Counts;
   readonly traffic: RoomTraffic;
-  /** Sends to a topic without history. */
-  publish(topic: string, event: string, json: string, except?: Receiver): void;
-  /** Sends to a topic with history. */
-  append(topic: string, event: string, json: string, sender?: string): Promise<void>;
+  readonly topics: Topics;
+  history(): History;
 }
 
 /** A topic and the channel that it belongs to. */
@@ -60,8 +59,8 @@ export class PushSender {
   broadcast(target: Target, event: string, payload: unknown, sender?: Sender): Promise<void> {
     const { definition, topic } = target;
     return this.emit(target, event, payload, (json) => {
-      if (!definition.history) return this.#parts.publish(topic, event, json, sender?.receiver);
-      return this.#parts.append(topic, event, json, sender?.id);
+      if (!definition.history) return this.#parts.topics.broadcast(topic, event, json, sender?.receiver);
+      return this.#parts.history().append(topic, event, json, sender?.id);
     });
   }
 
@@ -91,12 +90,12 @@ export class PushSender {
   /** Reports an error of `push`, `broadcast` or `track`, and remembers it in case a handler passes it on. */
   reportOwn(failure: Failure, message: string): void {
     this.report(failure, message);
-    if (typeof failure.error === "object" && failure.error !== null) this.#ownErrors.add(failure.error);
+    if (isRecord(failure.error)) this.#ownErrors.add(failure.error);
   }
 
   /** True for an error that was given to `reportOwn`. Whatever its code is, it is not for the client. */
   isOwn(error: unknown): boolean {
-    return typeof error === "object" && error !== null && this.#ownErrors.has(error);
+    return isRecord(error) && this.#ownErrors.has(error);
   }
 
   /** Resolves when no event waits for its schema any more. */
@@ -130,15 +129,14 @@ export class PushSender {
       if ("error" in result) throw result.error;
       const { value } = result;
       const json = toJson(value, "payload");
-      if (typeof value !== "object" || value === null)
-        throw new InvalidArgumentError("payload", value, "an object");
+      if (!isRecord(value)) throw new InvalidArgumentError("payload", value, "an object");
       if (definition.history && (!isPlainObject(value) || value["_cursor"] !== undefined))
         throw new InvalidArgumentError(
           "payload",
           value,
           "an object without _cursor, and not an array, because the channel has history",
         );
-      checkFrameSize({ kind: "push", joinRef: null, topic, event, json }, this.#parts.outboundBytes);
+      checkFrameSize({ kind: "push", joinRef: null, topic, event, json }, this.#parts.limits.outboundBytes);
       return json;
     });
   }

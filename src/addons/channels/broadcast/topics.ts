@@ -4,7 +4,6 @@ import type { ChannelLimits } from "../limits/limits.ts";
 import type { Frame } from "../protocol/messages.ts";
 import { encodeBroadcast } from "../protocol/wire.ts";
 import { type Backlog, TopicInbox } from "./topic-inbox.ts";
-import type { Members } from "./user-channels.ts";
 
 /** A client's connection, as a topic sees it. */
 export interface Receiver {
@@ -29,9 +28,10 @@ interface TopicsParts {
   readonly routing?: Routing | undefined;
   /** A private process. HTTP sessions refuse its messages. */
   readonly sender: Process;
-  readonly members: Pick<Members, "receive">;
   readonly limits: Pick<ChannelLimits, "mailbox" | "outboundBytes" | "settleMs">;
   readonly logger: Logger;
+  /** Takes a message for one user. Returns false for any other. */
+  onUserMessage(message: unknown): boolean;
 }
 
 /** The topics without history that have clients on this node. Each has one subscription, and encodes each message once. */
@@ -115,12 +115,12 @@ export class Topics {
   }
 
   #received(topic: string, message: unknown, missed: number): void {
-    const { logger, members } = this.#parts;
+    const { logger, onUserMessage } = this.#parts;
     if (missed > 0) logger.warn({ topic, missed }, "Broadcasts were dropped (see limits.mailbox).");
     // Other code can use a pub-sub with the same name.
     const [event, json]: readonly unknown[] = Array.isArray(message) ? message : [];
     if (typeof event === "string" && typeof json === "string") this.#deliver(topic, event, json);
-    else if (!members.receive(message))
+    else if (!onUserMessage(message))
       logger.warn({ topic }, "A message was dropped, because it was not sent by broadcast().");
   }
 

@@ -5,7 +5,6 @@ import type { Cancel } from "../../../kernel/time/clock.ts";
 import { isThenable, syncResult } from "../../../kernel/user-code.ts";
 import { isPlainObject } from "../../../kernel/validation/unknown-fields.ts";
 import type { Topic } from "../broadcast/topics.ts";
-import type { Removal } from "../broadcast/user-channels.ts";
 import { monotonicMs, systemClock, withinConnectMs } from "../clock-and-random.ts";
 import type { ChannelDefinition, Definition, LiveDefinition } from "../definitions.ts";
 import type { HeldEvent } from "../history/held-events.ts";
@@ -33,6 +32,15 @@ const NO_ROOM = {
   message: "The server is nearly full, and this user has too many topics.",
 };
 
+/** What `remove` tells a user's channels. */
+export interface Removal {
+  readonly message: string | undefined;
+  /** In a topic with history, the cursor of the last broadcast that the removing node has saved. */
+  readonly after: string | undefined;
+  /** True if this may have overtaken broadcasts. A copy then follows them in the topic, unless it is dropped. */
+  readonly isEarly: boolean;
+}
+
 /** One client's join of one topic. It runs `join`, subscribes to the topic's feeds, and then runs the client's events in order. */
 export class Channel implements ChannelView {
   readonly services: Services;
@@ -41,7 +49,6 @@ export class Channel implements ChannelView {
   readonly topic: string;
   readonly key: string;
   readonly params: Record<string, unknown>;
-  /** The version of a live value that the client holds. It is not validated. */
   readonly heldVersion: unknown;
   user: User;
   readonly #recent: unknown;

@@ -1,5 +1,4 @@
-import { createHash } from "node:crypto";
-import { randomText } from "../clock-and-random.ts";
+import { digestOf, randomText } from "../clock-and-random.ts";
 import type { AnyContext, AnyLiveVisit, ChannelDefinition } from "../definitions.ts";
 import { encodeMeta } from "../presence/channel-presence.ts";
 import type { User } from "../types.ts";
@@ -10,7 +9,7 @@ import type { JoinScope } from "./join-scope.ts";
 // The arguments of the application's callbacks. They are built for each call, so that an idle channel keeps none of these closures.
 
 /** 72 bits, so that two clients of a topic do not collide. */
-const SENDER_BYTES = 9;
+const SENDER = { bytes: 9, chars: 12 } as const;
 const senders = new WeakMap<ChannelOwner, string>();
 
 const READ_SIGNAL = Symbol("readSignal");
@@ -91,11 +90,7 @@ export function contextOf(
 /** Names a client in histories, also after it has reconnected. With the user's id in it, no other user can claim it. */
 export function senderOf(owner: ChannelOwner): string {
   const sender =
-    senders.get(owner) ??
-    createHash("sha256")
-      .update(JSON.stringify([owner.userId, owner.clientId ?? randomText(SENDER_BYTES)]))
-      .digest()
-      .toString("base64url", 0, SENDER_BYTES);
+    senders.get(owner) ?? digestOf([owner.userId, owner.clientId ?? randomText(SENDER.bytes)], SENDER.chars);
   senders.set(owner, sender);
   return sender;
 }

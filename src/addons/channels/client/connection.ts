@@ -22,8 +22,6 @@ import {
 import type { WebSocketClass } from "./transports.ts";
 import type { ConnectionState, ConnectOptions } from "./types.ts";
 
-export type { Frame };
-
 /** A topic that is in use, as the connection sees it. */
 export interface Member {
   /** False for a live object, whose frames make sense only within their join. */
@@ -178,7 +176,7 @@ export class Connection implements LinkOwner {
   release(): void {
     if (!this.#unwatchPage) return;
     this.#unusedTimer.set(UNUSED_MS, () => {
-      if (this.members.size > 0 || this.state.subscribers.entries.size > 0) return;
+      if (this.members.size > 0 || this.state.subscribers.size > 0) return;
       this.#stop();
       if (!this.#refusal) this.#tell(IDLE);
     });

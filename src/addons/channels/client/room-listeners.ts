@@ -1,4 +1,4 @@
-import { notify } from "./listeners.ts";
+import { notify } from "./state.ts";
 import { Budget, Timer } from "./timing.ts";
 
 /** Further replays wait, because a `reset` can make a page render, and a render can add a `reset` listener. */

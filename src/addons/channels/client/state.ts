@@ -1,4 +1,3 @@
-import { Listeners, notify } from "./listeners.ts";
 import type { Seen } from "./types.ts";
 
 /** The state of every handle before its first join, and so what a server renders. */
@@ -11,7 +10,7 @@ export type Use = () => () => void;
 export class Observable<S extends { readonly status: string }> {
   seen: S;
   readonly store;
-  readonly subscribers = new Listeners<S>();
+  readonly subscribers = new Set<{ readonly listener: (seen: S) => void }>();
 
   constructor(use: Use, initial: S) {
     this.seen = initial;
@@ -20,10 +19,11 @@ export class Observable<S extends { readonly status: string }> {
       initial: () => initial,
       subscribe: (listener: (seen: S) => void) => {
         const release = use();
-        const remove = this.subscribers.add(listener);
+        const entry = { listener };
+        this.subscribers.add(entry);
         if (this.seen.status !== initial.status) notify(listener, this.seen);
         return () => {
-          if (remove()) release();
+          if (this.subscribers.delete(entry)) release();
         };
       },
     };
@@ -33,7 +33,13 @@ export class Observable<S extends { readonly status: string }> {
     const keys = Object.keys({ ...this.seen, ...seen }) as (keyof S)[];
     if (keys.every((key) => seen[key] === this.seen[key])) return;
     this.seen = seen;
-    this.subscribers.emit(seen, () => this.seen === seen);
+    this.tell(seen);
+  }
+
+  /** Stops if the state changes meanwhile, because a listener may have closed the client. */
+  protected tell(seen: S): void {
+    for (const entry of [...this.subscribers])
+      if (this.subscribers.has(entry) && this.seen === seen) notify(entry.listener, seen);
   }
 }
 
@@ -47,7 +53,7 @@ export class State<T> extends Observable<Seen<T>> {
   clear(): () => void {
     const hasChanged = this.seen !== INITIAL;
     this.seen = INITIAL;
-    return () => this.subscribers.emit(INITIAL, () => hasChanged && this.seen === INITIAL);
+    return () => hasChanged && this.tell(INITIAL);
   }
 
   showLive(value: T): void {
@@ -56,5 +62,14 @@ export class State<T> extends Observable<Seen<T>> {
 
   showStale(): void {
     this.show(this.seen.status === "refused" ? INITIAL : { ...this.seen, status: "stale" });
+  }
+}
+
+/** Listeners cannot disturb each other or the client. */
+export function notify<T>(listener: (value: T) => void, value: T): void {
+  try {
+    listener(value);
+  } catch (error) {
+    console.error("A channel listener threw.", error);
   }
 }

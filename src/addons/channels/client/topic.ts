@@ -1,8 +1,9 @@
 import { ChannelError } from "./channel-error.ts";
-import type { Connection, Frame, Member } from "./connection.ts";
+import type { Connection, Member } from "./connection.ts";
 import type { Joiner } from "./join-queue.ts";
 import { PresenceList } from "./presence.ts";
 import { type Reply, Requests } from "./requests.ts";
+import type { Frame } from "./socket-link.ts";
 import type { State, Use } from "./state.ts";
 import { backoffMs, Damper, JOIN_MS, LINGER_MS, STABLE_MS, stopwatch, Timer } from "./timing.ts";
 

@@ -11,7 +11,7 @@ export interface Joiner {
   readonly firstRead: number;
   /** How many of the last messages follow each `reset`. */
   readonly recent: number;
-  /** The client does not get the messages of this sender, except as recent ones. A function, because few joins need this hash. */
+  /** This sender's messages reach the client only as `phx_cursor`, except as recent ones. A function, because few joins need this hash. */
   readonly sender: (() => string) | undefined;
   /** The cursor of the last recent message, until the client has it. */
   readonly recentEnd?: string | undefined;

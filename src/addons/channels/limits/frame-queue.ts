@@ -3,7 +3,7 @@ import { monotonicMs, systemClock } from "../clock-and-random.ts";
 import { countValues, type Header, type Incoming } from "../protocol/frame-scan.ts";
 import { decodeHeader, HEARTBEAT_TOPIC, MalformedFrameError } from "../protocol/wire.ts";
 import type { Services } from "../server-parts.ts";
-import type { ConnectionBudget } from "./budgets.ts";
+import type { ConnectionBudget, FrameSize } from "./budgets.ts";
 import { checkMemory, joinMemory } from "./join-budget.ts";
 
 /** Rollcall's client gives up after 10 s, and should have the refusal by then. Other clients choose their own timeout. */
@@ -28,11 +28,9 @@ const EXCESS_BYTES = 4_096;
 const MAX_CONTROL = { bytes: 16 * 1024, values: 20 } as const;
 
 /** A frame that has arrived. */
-export interface Arrival {
+export interface Arrival extends FrameSize {
   readonly frame: Incoming;
   readonly header: Header;
-  readonly bytes: number;
-  readonly isJoin: boolean;
   /** The most that a join counts against the node's `JoinBudget`. */
   readonly paramsBytes: number;
   readonly atMs: number;
@@ -69,7 +67,7 @@ export class FrameQueue {
   isPaused = false;
   /** True while frames are being started, and until the next turn after a slice. */
   isRunning = false;
-  readonly #services: Pick<Services, "counts" | "joinBudget" | "limits" | "logger">;
+  readonly #services: Services;
   readonly #owner: FrameQueueOwner;
   readonly #reader: Reader;
   readonly #budget: ConnectionBudget;
@@ -92,12 +90,7 @@ export class FrameQueue {
   #cancelWait: Cancel | undefined;
   #cancelPause: Cancel | undefined;
 
-  constructor(
-    services: Pick<Services, "counts" | "joinBudget" | "limits" | "logger">,
-    owner: FrameQueueOwner,
-    reader: Reader,
-    budget: ConnectionBudget,
-  ) {
+  constructor(services: Services, owner: FrameQueueOwner, reader: Reader, budget: ConnectionBudget) {
     this.#services = services;
     this.#owner = owner;
     this.#reader = reader;
@@ -124,7 +117,7 @@ export class FrameQueue {
     }
   }
 
-  /** Counts what a client sent without starting any work, in small frames. */
+  /** Counts what a client sent without starting any work, such as pings, in small frames. */
   countExcess(frames: number): void {
     if (this.#budget.takeExcess(frames, monotonicMs())) return;
     this.#owner.close("flooding");
@@ -176,14 +169,12 @@ export class FrameQueue {
 
   get #maxWaitMs(): number {
     if (this.#owner.isCurrentClient && !this.#waitsForHandlers) return CLIENT_WAIT_MS;
-    return Math.max(CLIENT_WAIT_MS, this.#budget.node.limits.handlerMs);
+    return Math.max(CLIENT_WAIT_MS, this.#services.limits.handlerMs);
   }
 
   /** A binary or oversized join is refused at its turn, so only its frame takes memory. */
   #paramsBytesOf(frame: Incoming, bytes: number): number {
-    return typeof frame === "string" && bytes <= this.#budget.node.limits.joinBytes
-      ? joinMemory(frame)
-      : bytes;
+    return typeof frame === "string" && bytes <= this.#services.limits.joinBytes ? joinMemory(frame) : bytes;
   }
 
   /** Returns false if it has refused the join. */

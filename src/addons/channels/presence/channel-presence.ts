@@ -14,7 +14,6 @@ import { type Validated, validate } from "../schema.ts";
 export class ChannelPresence {
   readonly #channel: ChannelView;
   #feed: FeedSubscription | undefined;
-  #loading: FeedSubscription | undefined;
   /** Holds the presence. Undefined while the client is not listed. */
   #process: Process | undefined;
   /** The JSON of the last `track`. */
@@ -31,19 +30,9 @@ export class ChannelPresence {
   join(): void {
     if (this.#phase !== "new") return;
     this.#phase = "joined";
-    const channel = this.#channel;
     // Tracking comes first, so that the topic's first list has the client itself.
     if (this.#meta !== undefined) this.#publish(this.#meta);
-    this.#feed = channel.owner.withPresenceWatch(() =>
-      channel.services.presenceFeeds.subscribe(
-        channel.topic,
-        {
-          state: (json) => channel.checkedPush("presence_state", json),
-          diff: (frame) => channel.owner.send(frame),
-        },
-        channel.definition.presenceBatchMs,
-      ),
-    );
+    this.#subscribe();
   }
 
   /**
@@ -53,12 +42,8 @@ export class ChannelPresence {
    * @throws LimitExceededError
    */
   load(subscribed: Promise<void> | undefined): Promise<void> | undefined {
-    const { definition, owner, services, topic } = this.#channel;
-    if (services.routing !== "bus") return subscribed;
-    this.#loading = owner.withPresenceWatch(() =>
-      services.presenceFeeds.load(topic, definition.presenceBatchMs),
-    );
-    const { ready } = this.#loading;
+    if (this.#channel.services.routing !== "bus") return subscribed;
+    const { ready } = this.#subscribe();
     return ready === undefined ? subscribed : Promise.all([subscribed, ready]).then(() => undefined);
   }
 
@@ -99,8 +84,23 @@ export class ChannelPresence {
   leave(): void {
     this.#phase = "left";
     this.#feed?.leave();
-    this.#loading?.leave();
     this.#unlist();
+  }
+
+  /** Idempotent. */
+  #subscribe(): FeedSubscription {
+    const channel = this.#channel;
+    this.#feed ??= channel.owner.withPresenceWatch(() =>
+      channel.services.presenceFeeds.subscribe(
+        channel.topic,
+        {
+          state: (json) => channel.checkedPush("presence_state", json),
+          diff: (frame) => channel.owner.send(frame),
+        },
+        channel.definition.presenceBatchMs,
+      ),
+    );
+    return this.#feed;
   }
 
   #publish(json: string): void {

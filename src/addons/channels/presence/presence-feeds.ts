@@ -1,10 +1,12 @@
-import type { Logger, Presence, PresenceEvent } from "../../../index.ts";
+import type { Logger, Presence, PresenceEvent, PresenceMeta } from "../../../index.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
+import type { Cancel } from "../../../kernel/time/clock.ts";
 import { type FeedSubscription, subscribeShared } from "../broadcast/feed.ts";
+import { systemClock } from "../clock-and-random.ts";
 import type { ChannelLimits } from "../limits/limits.ts";
 import type { Frame } from "../protocol/messages.ts";
 import { encodeBroadcast } from "../protocol/wire.ts";
-import { PresenceBatch } from "./presence-batch.ts";
 import { PresenceTexts } from "./presence-texts.ts";
 
 /** A client that follows the presences of a topic. Its methods must not throw. */
@@ -44,28 +46,16 @@ export class PresenceFeeds {
     this.#outboundBytes = outboundBytes;
   }
 
-  /** @throws LimitExceededError if the node allows no more watches */
+  /** `ready` resolves when the presences are loaded. @throws LimitExceededError if the node allows no more watches */
   subscribe(topic: string, follower: Follower, batchMs = 0): FeedSubscription {
     const feed = this.#feeds.get(topic) ?? this.#open(topic, batchMs);
     return subscribeShared(this.#feeds, topic, feed, {
+      ready: feed.hasState ? undefined : feed.loaded,
       start: () => {
         feed.followers.add(follower);
         if (feed.hasState) follower.state(feed.texts.state);
       },
       leave: () => feed.followers.delete(follower),
-      close: () => feed.stopping.abort(),
-    });
-  }
-
-  /**
-   * Keeps a topic's watch open, without a follower. Its `ready` resolves when the presences are loaded.
-   *
-   * @throws LimitExceededError if the node allows no more watches
-   */
-  load(topic: string, batchMs: number): FeedSubscription {
-    const feed = this.#feeds.get(topic) ?? this.#open(topic, batchMs);
-    return subscribeShared(this.#feeds, topic, feed, {
-      ready: feed.hasState ? undefined : feed.loaded,
       close: () => feed.stopping.abort(),
     });
   }
@@ -124,4 +114,57 @@ export class PresenceFeeds {
 
 function sendState({ followers, texts }: Feed): void {
   for (const follower of followers) follower.state(texts.state);
+}
+
+type Side = "joins" | "leaves";
+
+/** Combines a topic's diffs for `presenceBatchMs`, counted from the first one. */
+export class PresenceBatch {
+  readonly #batchMs: number;
+  readonly #send: (event: PresenceEvent) => void;
+  /** A join and a leave of one entry cancel out, in either order. So this holds at most the old list and the new one. */
+  readonly #changes = new Map<string, readonly [side: Side, key: string, meta: PresenceMeta]>();
+  #cancel: Cancel | undefined;
+
+  constructor(batchMs: number, send: (event: PresenceEvent) => void) {
+    this.#batchMs = batchMs;
+    this.#send = send;
+  }
+
+  add(event: PresenceEvent): void {
+    if (event.kind !== "diff" || this.#batchMs === 0) {
+      // A whole list already includes the collected changes.
+      this.clear();
+      this.#send(event);
+      return;
+    }
+    this.#cancel ??= systemClock().after(this.#batchMs, () => this.#flush());
+    for (const side of ["joins", "leaves"] as const)
+      for (const [key, { metas }] of Object.entries(event[side]))
+        for (const meta of metas) {
+          const id = `${meta.phx_ref} ${key}`;
+          if (!this.#changes.delete(id)) this.#changes.set(id, [side, key, meta]);
+        }
+  }
+
+  clear(): void {
+    this.#cancel?.();
+    this.#cancel = undefined;
+    this.#changes.clear();
+  }
+
+  #flush(): void {
+    const diff: Record<Side, Map<string, { metas: PresenceMeta[] }>> = {
+      joins: new Map(),
+      leaves: new Map(),
+    };
+    for (const [side, key, meta] of this.#changes.values())
+      getOrCreate(diff[side], key, (): { metas: PresenceMeta[] } => ({ metas: [] })).metas.push(meta);
+    this.clear();
+    this.#send({
+      kind: "diff",
+      joins: Object.fromEntries(diff.joins),
+      leaves: Object.fromEntries(diff.leaves),
+    });
+  }
 }

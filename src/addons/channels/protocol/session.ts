@@ -50,22 +50,14 @@ export interface SessionRules {
 
 /** The protocol's rules for the joins of one connection, as a state machine without sockets, timers or promises. */
 export class ChannelSession {
+  /** The memory of the parameters of all joins, including those that wait for an earlier channel to end. */
+  paramsBytes = 0;
   readonly #rules: SessionRules;
   readonly #joins = new Map<string, Join>();
-  #paramsBytes = 0;
   #isClosed = false;
 
   constructor(rules: SessionRules) {
     this.#rules = rules;
-  }
-
-  get channels(): number {
-    return this.#joins.size;
-  }
-
-  /** The memory of the parameters of all joins, including those that wait for an earlier channel to end. */
-  get paramsBytes(): number {
-    return this.#paramsBytes;
   }
 
   step(input: SessionInput): readonly SessionEffect[] {
@@ -75,7 +67,7 @@ export class ChannelSession {
     if (join === undefined) return [];
     if (input.kind === "ended" || input.kind === "refused") {
       this.#joins.delete(join.topic);
-      this.#paramsBytes -= join.paramsBytes + (join.successor?.paramsBytes ?? 0);
+      this.paramsBytes -= join.paramsBytes + (join.successor?.paramsBytes ?? 0);
     }
     if (this.#isClosed) return [];
     switch (input.kind) {
@@ -123,13 +115,13 @@ export class ChannelSession {
   }
 
   #setSuccessor(join: Join, successor: ClientMessage | undefined): void {
-    this.#paramsBytes += (successor?.paramsBytes ?? 0) - (join.successor?.paramsBytes ?? 0);
+    this.paramsBytes += (successor?.paramsBytes ?? 0) - (join.successor?.paramsBytes ?? 0);
     join.successor = successor;
   }
 
   #start(message: ClientMessage): SessionEffect {
     const { joinRef, paramsBytes = 0, ref, topic } = message;
-    this.#paramsBytes += paramsBytes;
+    this.paramsBytes += paramsBytes;
     this.#joins.set(topic, {
       topic,
       joinRef,

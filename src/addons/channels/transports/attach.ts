@@ -8,14 +8,16 @@ import {
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
 import { InvalidArgumentError } from "../../../kernel/errors/errors.ts";
+import type { LongPollHttp } from "./longpoll-http.ts";
 import { splitTarget } from "./request.ts";
 import { UpgradeListener } from "./upgrade-listener.ts";
+import type { WebSocketHttp } from "./websocket-http.ts";
 
 /** One application's transports. */
 export interface Endpoint {
   readonly path: string;
-  request(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): void;
-  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, query: URLSearchParams): void;
+  readonly longPolls: LongPollHttp;
+  readonly webSockets: WebSocketHttp;
 }
 
 /** Applications on one server share an interceptor, which knows the paths that are taken. */
@@ -49,7 +51,7 @@ class Interceptor {
     this.#upgrades = new UpgradeListener(server, ({ headers, url }) => {
       const found =
         headers.upgrade?.toLowerCase() === "websocket" ? this.#find(url, "/websocket") : undefined;
-      return found && ((request, socket, head) => found.endpoint.upgrade(request, socket, head, found.query));
+      return found && ((...upgrade) => void found.endpoint.webSockets.handle(...upgrade, found.query));
     });
     const emit = server.emit as (event: string, ...args: unknown[]) => boolean;
     // Never unwrapped, because other libraries may wrap it in turn. Without endpoints it passes everything on.
@@ -90,7 +92,7 @@ class Interceptor {
 
   #takeRequest(request: IncomingMessage, response: ServerResponse): boolean {
     const found = this.#find(request.url, "/longpoll");
-    found?.endpoint.request(request, response, found.query);
+    found?.endpoint.longPolls.handle(request, response, found.query);
     return found !== undefined || this.#upgrades.takeRequest(request, response);
   }
 
@@ -102,7 +104,7 @@ class Interceptor {
     const host = headers[":authority"] ?? headers.host;
     const request: unknown = new Http2ServerRequest(stream, { ...headers, host }, {}, []);
     const response: unknown = new Http2ServerResponse(stream);
-    found.endpoint.request(request as IncomingMessage, response as ServerResponse, found.query);
+    found.endpoint.longPolls.handle(request as IncomingMessage, response as ServerResponse, found.query);
     return true;
   }
 

@@ -1,13 +1,12 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Http2ServerResponse } from "node:http2";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
-import type { Body } from "../../web/body.ts";
+import { type Body, readBytes } from "../../web/body.ts";
 import type { Clients } from "../client-admission.ts";
 import { randomText, systemClock } from "../clock-and-random.ts";
 import type { ChannelLimits } from "../limits/limits.ts";
 import type { Incoming } from "../protocol/frame-scan.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
-import { Bodies } from "./longpoll-body.ts";
 import { headerOf, isCurrentClient } from "./request.ts";
 
 /** Distinguishes a session's token from an application's own `token` parameter. */
@@ -111,12 +110,9 @@ export class LongPollHttp {
 
   async #get(request: IncomingMessage, response: ServerResponse, query: URLSearchParams): Promise<void> {
     const [token, sequence] = tokenOf(request, query);
-    const session = token === undefined ? undefined : this.#sessions.get(token);
-    if (token === undefined || session === undefined) {
-      if (token === undefined) await this.#begin(request, response, query);
-      else this.#refuse(response, { status: 410, token: null, messages: [] });
-      return;
-    }
+    if (token === undefined) return this.#begin(request, response, query);
+    const session = this.#sessions.get(token);
+    if (session === undefined) return this.#refuse(response, { status: 410, token: null, messages: [] });
     // Clients poll with the token of the last response. An older one means that a browser or proxy has repeated a request.
     if (sequence !== undefined && Number(sequence) !== session.deliveries) session.onResponseLost();
     const gone = new AbortController();
@@ -191,6 +187,45 @@ export class LongPollHttp {
       .filter((line) => line !== "")
       .map(toFrame);
     return frames.some((frame) => Buffer.byteLength(frame) > frameBytes) ? undefined : frames;
+  }
+}
+
+type BodyLimits = Pick<ChannelLimits, "batchBytes" | "batchesBytes" | "sockets">;
+
+/**
+ * Limits the total size of the request bodies that are being read or processed. The first bytes of each body are free. Otherwise a
+ * few clients that send large bodies slowly would block all others.
+ */
+export class Bodies {
+  /** The bytes that count against `batchesBytes`. */
+  bytes = 0;
+  readonly #limits: BodyLimits;
+  /** The free bytes of all clients add up to `batchesBytes`. */
+  readonly #freeBytes: number;
+
+  constructor(limits: BodyLimits) {
+    this.#limits = limits;
+    this.#freeBytes = Math.floor(limits.batchesBytes / limits.sockets);
+  }
+
+  /** Reads a body and passes it to `use`. It counts until `use` has settled. */
+  async receive<T>(
+    request: IncomingMessage,
+    signal: AbortSignal,
+    use: (body: Body) => Promise<T>,
+  ): Promise<T> {
+    let counted = 0;
+    const reserve = (length: number): boolean => {
+      const excess = Math.max(0, length - this.#freeBytes);
+      this.bytes += excess - counted;
+      counted = excess;
+      return counted === 0 || this.bytes <= this.#limits.batchesBytes;
+    };
+    try {
+      return await use(await readBytes(request, { maxBytes: this.#limits.batchBytes, signal, reserve }));
+    } finally {
+      this.bytes -= counted;
+    }
   }
 }
 

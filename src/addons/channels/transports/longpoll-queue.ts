@@ -1,15 +1,14 @@
 import { type Gauges, sumOf } from "../../../kernel/telemetry/gauges.ts";
+import type { ChannelLimits } from "../limits/limits.ts";
 
-/** Identifies a request that waits for messages. */
-export type PollId = number;
-
-export type PollInput =
+/** A `Poll` identifies a request that waits for messages. */
+export type PollInput<Poll> =
   | { readonly kind: "message"; readonly text: string }
   /** The turn of the event loop is over, so a waiting poll gets its messages together. */
   | { readonly kind: "flush" }
-  | { readonly kind: "poll"; readonly poll: PollId }
+  | { readonly kind: "poll"; readonly poll: Poll }
   /** The poll's request closed before it was answered. */
-  | { readonly kind: "pollGone"; readonly poll: PollId }
+  | { readonly kind: "pollGone"; readonly poll: Poll }
   /** Another request of the client, which shows that it is alive. */
   | { readonly kind: "request" }
   /** The deadline may have passed. */
@@ -18,56 +17,48 @@ export type PollInput =
   | { readonly kind: "finish"; readonly withinMs: number }
   | { readonly kind: "end" };
 
-/** The status of an answer is 200 with messages, 204 without, and 410 when the session has ended. */
-export type PollEffect =
-  | {
-      readonly kind: "answer";
-      readonly poll: PollId;
-      readonly status: 200 | 204 | 410;
-      readonly messages: readonly string[];
-    }
+export interface PollAnswer {
+  /** 200 with messages, 204 without, and 410 when the session has ended. */
+  readonly status: 200 | 204 | 410;
+  readonly messages: readonly string[];
+}
+
+export type PollEffect<Poll> =
+  | ({ readonly kind: "answer"; readonly poll: Poll } & PollAnswer)
   /** Asks for a `flush` at the end of this turn. */
   | { readonly kind: "flushSoon" }
   | { readonly kind: "ended"; readonly cause: "ended" | "silent" | "slow" };
 
-interface PollRules {
-  /** How long a poll waits for messages. */
-  readonly pollMs: number;
-  readonly outboundBytes: number;
-}
+type PollRules = Pick<ChannelLimits, "pollMs" | "outboundBytes">;
 
 /** A session ends after this many times `pollMs` without a request, as in Phoenix. */
 const SILENT_POLLS = 1.5;
 
 /** Queues one client's messages between its polls. A state machine, which needs a `tick` at `deadlineMs`. */
-export class PollBox {
+export class PollBox<Poll> {
+  deadlineMs: number;
+  bytes = 0;
   readonly #rules: PollRules;
   #messages: string[] = [];
-  #bytes = 0;
-  #waiting: PollId | undefined;
+  #waiting: Poll | undefined;
   #isFlushDue = false;
   #isFinishing = false;
   #hasEnded = false;
-  #deadlineMs: number;
 
   constructor(rules: PollRules, nowMs: number) {
     this.#rules = rules;
-    this.#deadlineMs = nowMs + rules.pollMs * SILENT_POLLS;
-  }
-
-  get deadlineMs(): number {
-    return this.#deadlineMs;
-  }
-
-  get bytes(): number {
-    return this.#bytes;
+    this.deadlineMs = nowMs + rules.pollMs * SILENT_POLLS;
   }
 
   get hasMessages(): boolean {
     return this.#messages.length > 0;
   }
 
-  step(input: PollInput, nowMs: number): readonly PollEffect[] {
+  get isPolled(): boolean {
+    return this.#waiting !== undefined;
+  }
+
+  step(input: PollInput<Poll>, nowMs: number): readonly PollEffect<Poll>[] {
     if (this.#hasEnded)
       return input.kind === "poll" ? [{ kind: "answer", poll: input.poll, status: 410, messages: [] }] : [];
     switch (input.kind) {
@@ -87,12 +78,12 @@ export class PollBox {
         if (this.#waiting === undefined && !this.#isFinishing) this.#awaitPoll(nowMs);
         return [];
       case "tick":
-        if (nowMs < this.#deadlineMs) return [];
+        if (nowMs < this.deadlineMs) return [];
         return this.#waiting === undefined ? this.#end("silent") : this.#answer(204, nowMs);
       case "finish":
         if (this.#messages.length === 0) return this.#end("ended");
         this.#isFinishing = true;
-        this.#deadlineMs = nowMs + input.withinMs;
+        this.deadlineMs = nowMs + input.withinMs;
         return this.#answer(200, nowMs);
       case "end":
         return this.#end("ended");
@@ -100,37 +91,34 @@ export class PollBox {
   }
 
   readGauges(gauges: Gauges): void {
-    gauges.counts({ pollBytes: this.#bytes });
-    gauges.holds({
-      pollBytes: sumOf(this.#messages, (text) => Buffer.byteLength(text)),
-      polls: this.#waiting === undefined ? 0 : 1,
-    });
+    gauges.counts({ pollBytes: this.bytes });
+    gauges.holds({ pollBytes: sumOf(this.#messages, (text) => Buffer.byteLength(text)) });
   }
 
-  #enqueue(text: string): readonly PollEffect[] {
-    this.#bytes += Buffer.byteLength(text);
-    if (this.#bytes > this.#rules.outboundBytes) return this.#end("slow");
+  #enqueue(text: string): readonly PollEffect<Poll>[] {
+    this.bytes += Buffer.byteLength(text);
+    if (this.bytes > this.#rules.outboundBytes) return this.#end("slow");
     this.#messages.push(text);
     if (this.#isFlushDue || this.#waiting === undefined) return [];
     this.#isFlushDue = true;
     return [{ kind: "flushSoon" }];
   }
 
-  #poll(poll: PollId, nowMs: number): readonly PollEffect[] {
+  #poll(poll: Poll, nowMs: number): readonly PollEffect<Poll>[] {
     // The client has given up the earlier poll, or a proxy has repeated it.
     const earlier = this.#waiting === undefined ? [] : this.#answer(204, nowMs);
     this.#waiting = poll;
-    this.#deadlineMs = nowMs + this.#rules.pollMs;
+    this.deadlineMs = nowMs + this.#rules.pollMs;
     return this.#messages.length === 0 ? earlier : [...earlier, ...this.#answer(200, nowMs)];
   }
 
-  #answer(status: 200 | 204, nowMs: number): readonly PollEffect[] {
+  #answer(status: 200 | 204, nowMs: number): readonly PollEffect<Poll>[] {
     const poll = this.#waiting;
     if (poll === undefined) return [];
     const messages = status === 200 ? this.#messages : [];
     if (status === 200) {
       this.#messages = [];
-      this.#bytes = 0;
+      this.bytes = 0;
     }
     this.#waiting = undefined;
     this.#awaitPoll(nowMs);
@@ -138,16 +126,16 @@ export class PollBox {
   }
 
   #awaitPoll(nowMs: number): void {
-    this.#deadlineMs = nowMs + this.#rules.pollMs * SILENT_POLLS;
+    this.deadlineMs = nowMs + this.#rules.pollMs * SILENT_POLLS;
   }
 
-  #end(cause: "ended" | "silent" | "slow"): readonly PollEffect[] {
+  #end(cause: "ended" | "silent" | "slow"): readonly PollEffect<Poll>[] {
     this.#hasEnded = true;
     this.#messages = [];
     const poll = this.#waiting;
     this.#waiting = undefined;
-    this.#deadlineMs = Number.POSITIVE_INFINITY;
-    const answer: readonly PollEffect[] =
+    this.deadlineMs = Number.POSITIVE_INFINITY;
+    const answer: readonly PollEffect<Poll>[] =
       poll === undefined ? [] : [{ kind: "answer", poll, status: 410, messages: [] }];
     return [...answer, { kind: "ended", cause }];
   }

@@ -6,12 +6,9 @@ import type { ChannelLimits } from "../limits/limits.ts";
 import type { Incoming } from "../protocol/frame-scan.ts";
 import type { Frame } from "../protocol/messages.ts";
 import type { CloseCause } from "../stats.ts";
-import { PollBox, type PollEffect, type PollId, type PollInput } from "./longpoll-queue.ts";
+import { type PollAnswer, PollBox, type PollEffect, type PollInput } from "./longpoll-queue.ts";
 
-interface PollAnswer {
-  readonly status: 200 | 204 | 410;
-  readonly messages: readonly string[];
-}
+type Poll = (answer: PollAnswer) => void;
 
 /** 200: accepted. 400: a frame is malformed. 408: reading stayed paused for too long. 410: the session has ended. */
 export type BatchStatus = 200 | 400 | 408 | 410;
@@ -21,12 +18,10 @@ export class LongPollTransport implements Transport {
   /** How many polls were answered with messages. */
   deliveries = 0;
   readonly #limits: ChannelLimits;
-  readonly #box: PollBox;
+  readonly #box: PollBox<Poll>;
   readonly #onEnd: () => void;
-  readonly #answers = new Map<PollId, (answer: PollAnswer) => void>();
   readonly #ending = new AbortController();
   #connection: ClientConnection | undefined;
-  #lastPoll: PollId = 0;
   #hasBatch = false;
   /** Wakes the batch that waits for reading to resume. */
   #wake: (() => void) | undefined;
@@ -73,13 +68,8 @@ export class LongPollTransport implements Transport {
   poll(signal: AbortSignal): Promise<PollAnswer> {
     // The user may have expired since the messages were queued. This then closes the session.
     this.#connection?.isRevoked();
-    this.#lastPoll += 1;
-    const poll = this.#lastPoll;
-    return new Promise((resolve) => {
-      this.#answers.set(poll, resolve);
-      signal.addEventListener("abort", () => {
-        if (this.#answers.delete(poll)) this.#step({ kind: "pollGone", poll });
-      });
+    return new Promise((poll) => {
+      signal.addEventListener("abort", () => this.#step({ kind: "pollGone", poll }));
       this.#step({ kind: "poll", poll });
     });
   }
@@ -105,10 +95,11 @@ export class LongPollTransport implements Transport {
     this.#step({ kind: "request" });
     const deadlineMs = monotonicMs() + this.#limits.pollMs;
     for (const frame of frames) {
-      if (connection?.isPaused === true && !(await this.#resumed(deadlineMs - monotonicMs()))) return 408;
+      if (connection?.frames.isPaused && !(await this.#resumed(deadlineMs - monotonicMs()))) return 408;
       if (connection === undefined || this.ended.aborted) return 410;
       connection.receive(frame);
-      while (connection.isYielding) await new Promise<void>((resolve) => systemClock().endOfTurn(resolve));
+      while (connection.frames.isRunning)
+        await new Promise<void>((resolve) => systemClock().endOfTurn(resolve));
       if (connection.closeCause === "malformed") return 400;
     }
     return 200;
@@ -138,7 +129,6 @@ export class LongPollTransport implements Transport {
 
   readGauges(gauges: Gauges): void {
     this.#box.readGauges(gauges);
-    gauges.counts({ polls: this.#answers.size });
   }
 
   #resumed(timeoutMs: number): Promise<boolean> {
@@ -151,21 +141,17 @@ export class LongPollTransport implements Transport {
     });
   }
 
-  #step(input: PollInput): void {
+  #step(input: PollInput<Poll>): void {
     for (const effect of this.#box.step(input, monotonicMs())) this.#carryOut(effect);
     this.#arm();
     if (input.kind === "poll" || input.kind === "flush") this.#connection?.closeIfDrained();
   }
 
-  #carryOut(effect: PollEffect): void {
+  #carryOut(effect: PollEffect<Poll>): void {
     switch (effect.kind) {
-      case "answer": {
-        const { messages, poll, status } = effect;
-        const answer = this.#answers.get(poll);
-        this.#answers.delete(poll);
-        answer?.({ status, messages });
+      case "answer":
+        effect.poll({ status: effect.status, messages: effect.messages });
         break;
-      }
       case "flushSoon":
         systemClock().endOfTurn(() => this.#step({ kind: "flush" }));
         break;
@@ -191,7 +177,7 @@ export class LongPollTransport implements Transport {
       this.#timerAtMs = undefined;
       this.#step({ kind: "tick" });
     };
-    const idleUntil = this.#answers.size > 0 ? ALWAYS_IDLE : undefined;
+    const idleUntil = this.#box.isPolled ? ALWAYS_IDLE : undefined;
     this.#cancelTimer = systemClock().after(deadlineMs - monotonicMs(), tick, idleUntil);
   }
 }

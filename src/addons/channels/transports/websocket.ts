@@ -244,13 +244,13 @@ export class WebSocketTransport implements Transport {
   static readonly #onData = shared(function ({ length }: Buffer) {
     this.#takeTurns(length);
     if (this.#isDiscarding) {
-      if (!this.#connection?.mayDiscard(length)) this.pause();
+      if (!this.#connection?.budget.takeDiscarded(length)) this.pause();
       return;
     }
     const { frameBytes } = this.#group.limits;
     const bytes = this.#unexplainedBytes + length;
     this.#unexplainedBytes = Math.max(0, Math.min(bytes, frameBytes));
-    if (bytes > frameBytes) this.#connection?.countExcess((bytes - frameBytes) / FRAME_HEADER_BYTES);
+    if (bytes > frameBytes) this.#connection?.frames.countExcess((bytes - frameBytes) / FRAME_HEADER_BYTES);
   });
 
   static readonly #listeners = Object.entries({
@@ -338,7 +338,7 @@ export class WebSocketTransport implements Transport {
   closeIfIdle(nowMs: number): number {
     const { idleMs } = this.#group.limits;
     // While reading is paused, the silence is not the client's.
-    if (this.#cancelTimer !== undefined || this.#connection?.isPaused === true) return idleMs;
+    if (this.#cancelTimer !== undefined || this.#connection?.frames.isPaused === true) return idleMs;
     if (nowMs - this.#lastReadMs < idleMs) return this.#lastReadMs + idleMs - nowMs;
     // The timer has the async context of another user.
     void inEmptyContext(() => this.#connection?.close("idle"));
@@ -357,7 +357,7 @@ export class WebSocketTransport implements Transport {
   #onControlFrame(): void {
     this.#lastReadMs = this.#heartbeatNowMs();
     this.#closeIfSlow();
-    this.#connection?.countExcess(1);
+    this.#connection?.frames.countExcess(1);
   }
 
   #pong(data: Buffer): void {

@@ -21,7 +21,7 @@ test("a node reads a full channel history over a slow link without transferring 
       limits,
       random: () => node.name,
     });
-    exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
+    exposeGauges(partsOf(node).core, (gauges) => history.appender.readGauges(gauges));
     return history;
   };
   const [east, west] = [await start("east"), await start("west")];

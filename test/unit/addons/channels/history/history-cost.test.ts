@@ -18,7 +18,7 @@ let tags = 0;
 function open(shells: Shells, node: ClusterNode, store?: ObjectStore) {
   const random = () => `t${tags++}`;
   const history = new History({ ...feedParts(node, shells.clock), name: "test", store, limits, random });
-  exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
+  exposeGauges(partsOf(node).core, (gauges) => history.appender.readGauges(gauges));
   const say = async (n: number, length: number) => {
     await shells.until(history.append("room", "said", JSON.stringify({ n, text: "x".repeat(length) })));
     await shells.run(10);

@@ -23,7 +23,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
     });
   const history = open(node);
   // No channel server runs here, so register the history's gauges with the leak check directly.
-  exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
+  exposeGauges(partsOf(node).core, (gauges) => history.appender.readGauges(gauges));
   const say = (n: number, text = "") => history.append("room", "said", JSON.stringify({ n, text }));
   /** Joins the channel. Returns the message numbers or resets that arrive, and the last cursor. */
   const visit = async (since?: unknown, options?: Parameters<History["subscribe"]>[3]) => {
@@ -134,7 +134,7 @@ test("a broadcast that cannot be saved to the history rejects after 10 s", async
   const first = timed(1);
   await shells.run(1_000);
   const both = Promise.all([first, timed(2)]);
-  await shells.until(history.flushed());
+  await shells.until(history.appender.flushed());
   expect(await both).toEqual([
     ["TIMEOUT", 10_000],
     ["TIMEOUT", 10_000],

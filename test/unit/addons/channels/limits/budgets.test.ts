@@ -264,7 +264,7 @@ describe("clients that flood the server", () => {
   test("a user who overloads the node is disconnected and must wait to reconnect", async () => {
     await serve();
     const clients = [await open("guest"), await open("guest"), await open("guest")];
-    for (const { connection } of clients.slice(1)) connection.countExcess(50_000);
+    for (const { connection } of clients.slice(1)) connection.frames.countExcess(50_000);
     clients[0]?.send("heartbeat", {}, 300, "phoenix");
     expect(clients[0]?.transport.closes).toEqual(["flooding"]);
     for (const [user, address] of [
@@ -285,7 +285,7 @@ describe("clients that flood the server", () => {
     for (const _ of [1, 2]) {
       const { connection, send } = await joined("ann");
       send("any", UPLOAD, 45);
-      connection.countExcess(11_000);
+      connection.frames.countExcess(11_000);
       await vi.advanceTimersByTimeAsync(2_000);
     }
     void open("ann");
@@ -297,14 +297,14 @@ describe("clients that flood the server", () => {
 
   test("a user who floods the server a second time is cut off sooner", async () => {
     await serve();
-    (await joined("ann")).connection.countExcess(11_000);
+    (await joined("ann")).connection.frames.countExcess(11_000);
     const [again, other] = [await joined("ann"), await joined("bob")];
     again.send("any", {}, 3_000);
     expect(again.transport.closes).toEqual([]);
     again.send("any", {}, 1_000);
     other.send("any", {}, 4_000);
     expect([again.transport.closes, other.transport.closes]).toEqual([["flooding"], []]);
-    other.connection.countExcess(11_000);
+    other.connection.frames.countExcess(11_000);
     expect([again.transport.holdMs, other.transport.holdMs]).toEqual([expect.closeTo(4_000, -3), 0]);
   });
 
@@ -313,7 +313,7 @@ describe("clients that flood the server", () => {
     await addCrowd();
     const flooder = await joined("guest");
     flooder.send("any", UPLOAD, 45);
-    flooder.connection.countExcess(11_000);
+    flooder.connection.frames.countExcess(11_000);
     const { replies, send, transport } = await joined("guest");
     send("any", UPLOAD, 10);
     expect([replies()["ok"], transport.isPaused]).toEqual([expect.toSatisfy((count) => count < 4), true]);
@@ -323,7 +323,7 @@ describe("clients that flood the server", () => {
 
   test("a client's large events all succeed, even after another client of the same user flooded the server", async () => {
     await serve();
-    (await joined("guest")).connection.countExcess(11_000);
+    (await joined("guest")).connection.frames.countExcess(11_000);
     const { replies, send, transport } = await joined("guest");
     for (let sent = 0, ms = 0; ms < 8_000; ms += 100) {
       for (; sent < 15 && !transport.isPaused; sent += 1) send("hold", UPLOAD);
@@ -335,7 +335,7 @@ describe("clients that flood the server", () => {
 
   test("the stricter rate limit on a user who flooded the server ends within 20 s", async () => {
     await serve();
-    (await joined("guest")).connection.countExcess(11_000);
+    (await joined("guest")).connection.frames.countExcess(11_000);
     const { send, transport } = await joined("guest");
     await vi.advanceTimersByTimeAsync(20_000);
     send("any", {}, 4_000);
@@ -350,7 +350,7 @@ describe("clients that flood the server", () => {
       await vi.advanceTimersByTimeAsync(1_000);
       const { connection, send } = await opening;
       send("any", UPLOAD);
-      connection.countExcess(11_000);
+      connection.frames.countExcess(11_000);
     }
     const opening = open("guest");
     await vi.advanceTimersByTimeAsync(0);

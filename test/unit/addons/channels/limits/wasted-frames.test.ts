@@ -102,8 +102,10 @@ test("the server refuses a large frame that is over the budget without scanning 
 
 test("the server limits how much oversized data it reads per user, not per connection", async () => {
   const [first, second] = [await joinAsGuest(), await joinAsGuest()];
-  const answers = [first, first, second].map(({ connection }) => connection.mayDiscard(20 * MEGABYTE));
+  const answers = [first, first, second].map(({ connection }) =>
+    connection.budget.takeDiscarded(20 * MEGABYTE),
+  );
   expect(answers).toEqual([true, true, false]);
   await vi.advanceTimersByTimeAsync(1_000);
-  expect(second.connection.mayDiscard(MEGABYTE)).toBe(true);
+  expect(second.connection.budget.takeDiscarded(MEGABYTE)).toBe(true);
 });

@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { WebSocket } from "ws";
-import { PresenceBatch } from "../../../../../src/addons/channels/presence/presence-batch.ts";
+import { PresenceBatch } from "../../../../../src/addons/channels/presence/presence-feeds.ts";
 import { connect } from "../../../../../src/channels-client.ts";
 import type { ClusterNode, PresenceEvent } from "../../../../../src/index.ts";
 import { simulate } from "../../../../../src/testing.ts";

@@ -6,7 +6,8 @@ function message(
   event: string,
   { joinRef = "1", ref = "1", topic = "room", payload = {} }: Partial<ClientMessage> = {},
 ): ClientMessage {
-  return { joinRef, ref, topic, event, payload };
+  // So a session's `paramsBytes` is the number of joins that it keeps.
+  return { joinRef, ref, topic, event, payload, paramsBytes: 1 };
 }
 
 describe("a session", () => {
@@ -62,7 +63,7 @@ describe("a session", () => {
     expect(session.step({ kind: "refused", topic: "room", reason: "no" })).toEqual([
       reply("1", "1", "error", { reason: "no" }),
     ]);
-    expect([end(), session.channels]).toEqual([[], 0]);
+    expect([end(), session.paramsBytes]).toEqual([[], 0]);
   });
 
   test("a client's events are forwarded to a channel while its join is still running", () => {
@@ -81,7 +82,7 @@ describe("a session", () => {
     expect(receive("phx_leave", { ref: "5" })).toEqual([reply("1", "5", "ok", {})]);
     expect(answer("2")).toEqual([reply("1", "2", "ok", {})]);
     expect(end()).toEqual([reply("1", "3", "ok", {}), closed("1")]);
-    expect(session.channels).toBe(0);
+    expect(session.paramsBytes).toBe(0);
   });
 
   test("when a client rejoins a topic several times, only the latest join starts a channel", () => {
@@ -118,14 +119,14 @@ describe("a session", () => {
       closed("2"),
     ]);
     expect(end()).toEqual([]);
-    expect(session.channels).toBe(0);
+    expect(session.paramsBytes).toBe(0);
   });
 
   test("a channel session ignores a leave request that refers to an earlier join", () => {
     join("2");
     admit();
     expect(receive("phx_leave", { joinRef: "1", ref: "3" })).toEqual([]);
-    expect(session.channels).toBe(1);
+    expect(session.paramsBytes).toBe(1);
   });
 
   test("a session notifies the client once when a channel crashes or closes", () => {
@@ -172,6 +173,6 @@ describe("a session", () => {
     expect(session.step({ kind: "closed" })).toEqual([STOP]);
     expect(join("4", "third")).toEqual([]);
     expect([...end("room", true), ...end("other")]).toEqual([]);
-    expect(session.channels).toBe(0);
+    expect(session.paramsBytes).toBe(0);
   });
 });

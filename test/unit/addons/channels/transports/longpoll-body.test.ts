@@ -1,7 +1,7 @@
 import { EventEmitter, getEventListeners } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { beforeEach, describe, expect, test } from "vitest";
-import { Bodies } from "../../../../../src/addons/channels/transports/longpoll-body.ts";
+import { Bodies } from "../../../../../src/addons/channels/transports/longpoll-http.ts";
 import type { Body } from "../../../../../src/addons/web/body.ts";
 
 describe("long-poll request bodies", () => {

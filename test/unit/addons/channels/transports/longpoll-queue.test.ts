@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { PollBox, type PollInput } from "../../../../../src/addons/channels/transports/longpoll-queue.ts";
 
 describe("the long-poll queue", () => {
-  let box: PollBox;
+  let box: PollBox<number>;
   let nowMs: number;
 
   beforeEach(() => {
@@ -10,7 +10,7 @@ describe("the long-poll queue", () => {
     box = new PollBox({ pollMs: 100, outboundBytes: 10 }, nowMs);
   });
 
-  const step = (input: PollInput) => box.step(input, nowMs);
+  const step = (input: PollInput<number>) => box.step(input, nowMs);
   const answer = (poll: number, status: number, ...messages: string[]) => ({
     kind: "answer",
     poll,

@@ -17,7 +17,7 @@ describe("a long-polling session", () => {
     vi.useRealTimers();
   });
 
-  function open(connection: Partial<ClientConnection>): LongPollTransport {
+  function open(connection: object): LongPollTransport {
     const transport = new LongPollTransport(checkLimits({ pollMs: 1_000 }), () => ended.push("ended"));
     transport.serve(
       Object.assign(connection, {
@@ -29,7 +29,7 @@ describe("a long-polling session", () => {
   }
 
   const never = (): AbortSignal => new AbortController().signal;
-  const idle = { isPaused: false, receive: () => true, closed: () => void ended.push("closed") };
+  const idle = { frames: { isPaused: false }, receive: () => true, closed: () => void ended.push("closed") };
 
   test("a long-polling session expires after 1.5 poll intervals without a client request", async () => {
     const transport = open(idle);
@@ -82,7 +82,7 @@ describe("a long-polling session", () => {
   test("a paused long-polling session processes the client's waiting messages once it resumes", async () => {
     const received: unknown[] = [];
     const connection = {
-      isPaused: true,
+      frames: { isPaused: true },
       receive: (frame: unknown) => received.push(frame) > 0,
       closed: () => {},
     };
@@ -90,14 +90,14 @@ describe("a long-polling session", () => {
     const taken = transport.receive(["a", "b"]);
     vi.advanceTimersByTime(900);
     expect(received).toEqual([]);
-    connection.isPaused = false;
+    connection.frames.isPaused = false;
     transport.resume();
     expect(await taken).toBe(200);
     expect(received).toEqual(["a", "b"]);
   });
 
   test("a long-polling session accepts only one batch of client messages at a time", async () => {
-    const transport = open({ ...idle, isPaused: true });
+    const transport = open({ ...idle, frames: { isPaused: true } });
     expect([transport.beginBatch(), transport.beginBatch()]).toEqual([true, false]);
     const taken = transport.receive(["a"]);
     vi.advanceTimersByTime(1_000);
@@ -107,7 +107,7 @@ describe("a long-polling session", () => {
   test("closing a long-polling session answers the client's pending send request at once", async () => {
     const received: unknown[] = [];
     const connection = {
-      isPaused: true,
+      frames: { isPaused: true },
       receive: (frame: unknown) => received.push(frame) > 0,
       closed: () => {},
     };

@@ -58,10 +58,9 @@ class FakeWebSocket extends EventEmitter {
 let webSocket: FakeWebSocket;
 let transport: WebSocketTransport;
 let connection: {
-  isPaused: boolean;
+  frames: { isPaused: boolean; countExcess(frames: number): void };
   close(cause: string): void;
   closed(): void;
-  countExcess(frames: number): void;
 };
 let excess: number;
 let closes: string[];
@@ -75,12 +74,9 @@ beforeEach(() => {
   const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));
   transport = new WebSocketTransport(webSocket as unknown as WebSocket, webSocket.socket, group);
   connection = {
-    isPaused: false,
+    frames: { isPaused: false, countExcess: (frames) => (excess += frames) },
     close: (cause) => closes.push(cause),
     closed() {},
-    countExcess(frames) {
-      excess += frames;
-    },
   };
   transport.serve(connection as ClientConnection);
 });
@@ -242,7 +238,7 @@ test("pings, and fragments that never complete a message, count against a WebSoc
 
 test("the server stops reading an oversized frame once it has discarded too much data from that client", () => {
   const answers = [true, false];
-  Object.assign(connection, { mayDiscard: () => answers.shift() });
+  Object.assign(connection, { budget: { takeDiscarded: () => answers.shift() } });
   webSocket.emit("error", { code: "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH" });
   const pauses = [1, 2].map(() => {
     webSocket.socket.emit("data", Buffer.alloc(2 ** 20));
@@ -280,9 +276,9 @@ test("the server delays closing a flooding client's WebSocket by no more than th
 });
 
 test("a WebSocket's idle timeout does not run while reading is paused", () => {
-  connection.isPaused = true;
+  connection.frames.isPaused = true;
   vi.advanceTimersByTime(10_500);
-  connection.isPaused = false;
+  connection.frames.isPaused = false;
   transport.resume();
   vi.advanceTimersByTime(999);
   expect(closes).toEqual([]);

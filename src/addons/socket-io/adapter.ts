@@ -1,13 +1,12 @@
 import type { Writable } from "node:stream";
 import type { BroadcastOptions, Session as RestoredSession } from "socket.io-adapter";
-import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
-import { nextMicrotask } from "../../kernel/time/clock.ts";
+import { nextMicrotask, pause } from "../../kernel/time/clock.ts";
 import { systemClock } from "../web/system-clock.ts";
-import { LazyJoin } from "./awaited-join.ts";
+import { LazyJoin, waitForJoin } from "./awaited-join.ts";
 import { Adapter } from "./base-adapter.ts";
 import { EVENT, flagsOf, type Hub, type Packet, targetOf } from "./hub.ts";
 import { type AdapterStats, isAnswered } from "./mesh.ts";
-import type { Flags } from "./operations.ts";
+import type { CommandKind, Flags } from "./operations.ts";
 import { type RefusalReason, roomsOf, type Session } from "./session.ts";
 
 export type Namespace = { readonly name: string; readonly server: object };
@@ -84,8 +83,7 @@ export class RollcallAdapter extends Adapter {
   override close(): Promise<void> | undefined {
     // The main namespace closes only with its server. Others also close when they are dynamic and empty.
     if (this.#name === "/") return this.#hub.close();
-    const adapters = this.#hub.adapters.get(this.#name);
-    if (adapters?.delete(this) && adapters.size === 0) this.#hub.adapters.delete(this.#name);
+    this.#hub.adapters.delete(this.#name, this);
     this.#hub.changed(this.#name, null);
     return undefined;
   }
@@ -102,7 +100,7 @@ export class RollcallAdapter extends Adapter {
     // Again, because a listener of "join-room" may have sent the announcement early.
     if (this.listenerCount("join-room") + this.listenerCount("create-room") > 0)
       for (const room of rooms) this.#hub.changed(this.#name, room, id);
-    return new LazyJoin(() => this.#hub.joins.wait(this.nsp.sockets.get(id)));
+    return new LazyJoin(() => waitForJoin(this.#hub, this.nsp.sockets.get(id)));
   }
 
   /** Implements `socket.leave()`. */
@@ -227,8 +225,7 @@ export class RollcallAdapter extends Adapter {
       ? undefined
       : await recovery?.restore(this.#name, pid, offset, recovery.attempts.login);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
-    if (session === undefined)
-      await this.#hub.handedOver?.then(() => new Promise<void>((resolve) => systemClock().after(0, resolve)));
+    if (session === undefined) await this.#hub.handedOver?.then(() => pause(systemClock(), 0));
     // Socket.IO expects null, although its type does not say so.
     if (session === undefined) return null as never;
     return {
@@ -286,11 +283,7 @@ export class RollcallAdapter extends Adapter {
     return session.state === "connected" || session.state === "resuming" ? session : undefined;
   }
 
-  #command(
-    kind: "join" | "leave" | "disconnect",
-    options: BroadcastOptions,
-    argument: string[] | boolean,
-  ): void {
+  #command(kind: CommandKind, options: BroadcastOptions, argument: string[] | boolean): void {
     const target = targetOf(this.#name, options);
     if (!options.flags?.local) this.#hub.guard(() => this.#hub.command(kind, target, argument));
     this.#hub.apply(kind, target, argument, this.#hub.recovery?.caller());
@@ -298,11 +291,11 @@ export class RollcallAdapter extends Adapter {
 
   /** A socket that was connecting when its dynamic namespace was removed has an adapter of its own. */
   #withTwins(): Adapter[] {
-    return [...new Set([this, ...(this.#hub.adapters.get(this.#name) ?? [])])];
+    return [...new Set([this, ...this.#hub.adapters.get(this.#name)])];
   }
 
   #register(): void {
-    getOrCreate(this.#hub.adapters, this.#name, () => new Set()).add(this);
+    this.#hub.adapters.add(this.#name, this);
     this.#hub.changed(this.#name, null);
   }
 

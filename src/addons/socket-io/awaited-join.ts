@@ -11,27 +11,20 @@ interface Socket {
   _onclose(...reason: unknown[]): void;
 }
 
+const held = new WeakMap<Socket, HeldInput>();
+
 /**
  * `await socket.join()` waits until the other servers know, because they count sockets synchronously. With Socket.IO's own adapter
  * it takes no time, so programs add their listeners after it. The socket's input is therefore held back meanwhile.
+ *
+ * @param socket undefined while it is in the middlewares, where it gets no input
  */
-export class AwaitedJoins {
-  readonly #router: Router;
-  readonly #held = new WeakMap<Socket, HeldInput>();
-
-  constructor(router: Router) {
-    this.#router = router;
-  }
-
-  /** @param socket undefined while it is in the middlewares, where it gets no input */
-  async wait(socket: Socket | undefined): Promise<void> {
-    const peers = this.#router.mesh.reachable();
-    if (peers.length === 0 || !this.#router.settings.waitForJoins) return;
-    const announced = this.#router.announced(STALLED_MS, peers);
-    if (socket !== undefined && !this.#held.get(socket)?.isHolding)
-      this.#held.set(socket, new HeldInput(socket));
-    await (socket ? this.#held.get(socket)?.during(announced) : announced);
-  }
+export async function waitForJoin(router: Router, socket: Socket | undefined): Promise<void> {
+  const peers = router.mesh.reachable();
+  if (peers.length === 0 || !router.settings.waitForJoins) return;
+  const announced = router.announced(STALLED_MS, peers);
+  if (socket !== undefined && !held.get(socket)?.isHolding) held.set(socket, new HeldInput(socket));
+  await (socket ? held.get(socket)?.during(announced) : announced);
 }
 
 /** The result of `socket.join()`: a lazy promise, so that a join costs a round trip only if it is awaited. */

@@ -17,7 +17,7 @@ export type Flags = {
 
 /** It is its own target, so that reading one creates a single object. */
 export type Emit = Target & { kind: "emit" | "emitWithAck"; id: number; flags: Flags; data: unknown[] };
-type CommandKind = "join" | "leave" | "disconnect";
+export type CommandKind = "join" | "leave" | "disconnect";
 export type Command = { kind: CommandKind; id: number; target: Target; argument: Room[] | boolean };
 export type HandoverRequest = { kind: "release" | "export" | "adopt"; id: number; fields: unknown[] };
 

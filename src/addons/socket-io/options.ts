@@ -2,7 +2,7 @@ import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, messageOf } from "../../kernel/errors/errors.ts";
 import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
 import { maxHeapBytes } from "../../kernel/memory/heap.ts";
-import { checkKeys } from "../../kernel/validation/options.ts";
+import { checkBoolean, checkKeys } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 
 /** The options of `createEmitter`. */
@@ -52,10 +52,7 @@ export interface Migration {
   readonly sendThrough: "old" | "rollcall";
 }
 
-export type Settings = Required<{
-  [K in Exclude<keyof AdapterOptions, "announce" | "migration">]: NonNullable<AdapterOptions[K]>;
-}> &
-  Pick<AdapterOptions, "announce" | "migration">;
+export type Settings = Readonly<ReturnType<typeof parseOptions>>;
 
 const EMITTER_KEYS = ["key", "bufferBytes", "peerTimeoutMs", "onError"];
 const KEYS = {
@@ -64,11 +61,7 @@ const KEYS = {
 };
 
 /** @throws InvalidArgumentError */
-export function parseOptions(
-  owner: keyof typeof KEYS,
-  node: ClusterNode,
-  options: AdapterOptions = {},
-): Settings {
+export function parseOptions(owner: keyof typeof KEYS, node: ClusterNode, options: AdapterOptions = {}) {
   if (typeof node?.spawn !== "function")
     throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
   checkKeys(options, new Set(KEYS[owner]), `${owner}()`, "options.");
@@ -84,8 +77,7 @@ export function parseOptions(
   const { announce, key = "default", onError = warnOnce(), sharedFeeds = [], waitForJoins = true } = options;
   if (!Array.isArray(sharedFeeds) || sharedFeeds.some((event) => typeof event !== "string"))
     throw new InvalidArgumentError("options.sharedFeeds", sharedFeeds, "an array of event names");
-  if (typeof waitForJoins !== "boolean")
-    throw new InvalidArgumentError("options.waitForJoins", waitForJoins, "true or false");
+  checkBoolean("options.waitForJoins", waitForJoins);
   for (const [name, value] of Object.entries({ announce, onError }))
     if (value !== undefined && typeof value !== "function")
       throw new InvalidArgumentError(`options.${name}`, value, "a function");

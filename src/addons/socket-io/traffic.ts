@@ -1,4 +1,5 @@
 import type { Adapter } from "socket.io-adapter";
+import type { SetsByKey } from "../../kernel/collections/sets-by-key.ts";
 import { MAX_SCANNED_ROOMS, RoomTraffic } from "../web/room-traffic.ts";
 
 /** The form of the ids that Socket.IO gives to sockets. */
@@ -8,10 +9,10 @@ const MAX_VISITED_ROOMS = 5 * MAX_SCANNED_ROOMS;
 
 /** The clients, rooms and broadcasts of one server or emitter, for its node's reports. */
 export class SocketTraffic {
-  readonly #adapters: ReadonlyMap<string, ReadonlySet<Adapter>>;
+  readonly #adapters: SetsByKey<string, Adapter>;
   readonly #traffic = new RoomTraffic();
 
-  constructor(adapters: ReadonlyMap<string, ReadonlySet<Adapter>>) {
+  constructor(adapters: SetsByKey<string, Adapter>) {
     this.#adapters = adapters;
   }
 
@@ -26,7 +27,7 @@ export class SocketTraffic {
     const clients = new Map<string, number>();
     let size = 0;
     let visited = 0;
-    for (const [namespace, adapters] of this.#adapters)
+    for (const [namespace, adapters] of this.#adapters.entries())
       for (const { nsp, rooms, sids } of adapters) {
         size += nsp.sockets.size;
         for (const [room, sockets] of rooms) {
@@ -41,8 +42,7 @@ export class SocketTraffic {
   /** A socket on another server is known only by the form of its id. */
   #isSocketId(namespace: string, room: unknown): boolean {
     if (typeof room !== "string" || room.length !== 20) return false;
-    for (const { rooms, sids } of this.#adapters.get(namespace) ?? [])
-      if (rooms.has(room)) return sids.has(room);
+    for (const { rooms, sids } of this.#adapters.get(namespace)) if (rooms.has(room)) return sids.has(room);
     return SOCKET_ID.test(room);
   }
 }

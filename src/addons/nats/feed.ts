@@ -3,7 +3,6 @@ import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { isThenable } from "../../kernel/user-code.ts";
 import { ServiceError } from "../web/problem.ts";
 import { Backlog } from "./backlog.ts";
-import { dropLog } from "./drop-log.ts";
 import { Election } from "./election.ts";
 import { Fence } from "./fence.ts";
 import { logFieldsOf, parseBody } from "./messages.ts";
@@ -14,6 +13,7 @@ import type { FeedListener, Intake } from "./types.ts";
 
 /** How long a close waits for the promises of listeners. */
 const LISTENERS_MS = 30_000;
+const DROP_WINDOW_MS = 60_000;
 const LOSSY_JSON = "its JSON has a number that would lose digits (send it as a string) or a repeated key";
 
 /** One node subscribes, which keeps the order. Its queue group lets the successor subscribe first, without duplicates. */
@@ -66,5 +66,33 @@ function handlerOf(
     } finally {
       subscriber.release(data.length);
     }
+  };
+}
+
+/** Returns a function that logs a feed's drops: each reason once per window, and the total when the window or the feed ends. */
+export function dropLog(
+  { clock, logger }: Pick<BridgeParts, "clock" | "logger">,
+  name: string,
+  closed: AbortSignal,
+): (reason: string, details: object) => void {
+  const reasons = new Set<string>();
+  let dropped = 0;
+  let logged = 0;
+  let cancelTimer: (() => void) | undefined;
+  const warn = (message: string, details?: object): void => {
+    logged = dropped;
+    logger.warn({ feed: name, dropped, ...details }, message);
+  };
+  const endWindow = (): void => {
+    cancelTimer?.();
+    reasons.clear();
+    if (dropped > logged) warn("A feed has dropped more messages since its last warning.");
+  };
+  closed.addEventListener("abort", endWindow);
+  return (reason, details) => {
+    dropped += 1;
+    if (reasons.size === 0) cancelTimer = clock.after(DROP_WINDOW_MS, endWindow);
+    if (!reasons.has(reason)) warn(`A feed has dropped a message, because ${reason}.`, details);
+    reasons.add(reason);
   };
 }

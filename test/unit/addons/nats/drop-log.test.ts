@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { dropLog } from "../../../../src/addons/nats/drop-log.ts";
+import { dropLog } from "../../../../src/addons/nats/feed.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 test("a feed logs its total of drops at the end of each window", () => {

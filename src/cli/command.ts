@@ -1,8 +1,7 @@
-import type { Command } from "commander";
+import { type Command, Option } from "commander";
 import { InvalidArgumentError } from "../kernel/errors/errors.ts";
+import { MAX_TIMER_MS } from "../kernel/time/clock.ts";
 import type { CommandContext, CommonFlags, RunOptions } from "./run-in-cluster.ts";
-
-export type { CommandContext as Visit, CommonFlags } from "./run-in-cluster.ts";
 
 /**
  * Adds a command, or several related commands, to the program. Each file in `commands` exports one such function.
@@ -35,18 +34,27 @@ export function flagsOf<F extends CommonFlags>(command: Command): F {
 
 /** Joins the cluster and runs `work`. The library is imported lazily, because help and usage errors do not need it. */
 export async function runInCluster(
-  flags: CommonFlags,
+  command: Command,
   options: RunOptions,
-  work: (runInCluster: CommandContext) => Promise<number>,
+  work: (context: CommandContext) => Promise<number>,
 ): Promise<number> {
-  return (await import("./run-in-cluster.ts")).runInCluster(flags, options, work);
+  return (await import("./run-in-cluster.ts")).runInCluster(flagsOf(command), options, work);
 }
 
-/** Returns a parser for an integer flag. The parser throws InvalidArgumentError unless the value is an integer within the bounds. */
-export function integerParser(flag: string, min: number, max: number): (text: string) => number {
-  return (text) => {
+/** Returns an option whose parser throws InvalidArgumentError unless the value is an integer within the bounds. */
+export function integerOption(
+  flags: string,
+  description: string,
+  { byDefault, max, min }: { readonly min: number; readonly max: number; readonly byDefault?: number },
+): Option {
+  const option = new Option(flags, description).default(byDefault);
+  return option.argParser((text) => {
     const value = Number(text);
     if (/^\d+$/.test(text) && value >= min && value <= max) return value;
-    throw new InvalidArgumentError(flag, text, `a whole number from ${min} to ${max}`);
-  };
+    throw new InvalidArgumentError(`--${option.name()}`, text, `a whole number from ${min} to ${max}`);
+  });
+}
+
+export function timeoutOption(description: string, max = MAX_TIMER_MS): Option {
+  return integerOption("--timeout-ms <ms>", description, { min: 1, max });
 }

@@ -15,6 +15,7 @@ interface OpenNodeOptions {
   readonly target?: string | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
+  readonly logger?: Logger;
 }
 
 /** Returns a name for the node of a one-off command. The live page hides nodes with this prefix. */
@@ -36,7 +37,7 @@ export async function openNode(
     bus: busOf(environment),
     leases: await openLeases(environment, options.needsLeases),
     secret: secrets.length === 0 ? undefined : secrets,
-    logger: loggerOf(environment),
+    logger: options.logger ?? loggerOf(environment),
     signal: options.signal,
   });
 }

@@ -3,11 +3,11 @@ import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { invalidSetting } from "../kernel/errors/errors.ts";
 import { countdown, pause, untilAborted } from "../kernel/time/clock.ts";
 import { realClock } from "../kernel/time/real-clock.ts";
-import type { CommonFlags } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 import { loggerOf, openNode } from "./open-node.ts";
+import type { CommonFlags } from "./run-in-cluster.ts";
 
 /** Same as the service's default. */
 const PROBE_PORT = 4_790;

@@ -5,7 +5,7 @@ import { messageOf } from "../kernel/errors/errors.ts";
 import { realClock } from "../kernel/time/real-clock.ts";
 import { EXIT } from "./exit-codes.ts";
 import { Guard, type GuardEffect, type GuardInput } from "./singleton/guard.ts";
-import { type FromWatchdog, readLines, type ToWatchdog, writeLine } from "./singleton/protocol.ts";
+import { readLines, type ToWatchdog, writeLine } from "./singleton/protocol.ts";
 import { isSessionRunning, signalGroup, signalOtherGroups, signalSession } from "./singleton/session.ts";
 import { systemNow } from "./singleton/system-clock.ts";
 
@@ -27,14 +27,12 @@ const POLL_EVERY_MS = 25;
 const WRAPPER_SCRIPT = 'read -r ROLLCALL_GO <&3 || exit 1; exec 3<&-; exec "$@"';
 
 class Watchdog {
-  readonly #runner: Socket;
   #owedSignal: NodeJS.Signals | undefined;
   readonly #guard: Guard;
   readonly #child: ChildProcess;
   #cancel = (): void => undefined;
 
-  constructor(runner: Socket, setup: Extract<ToWatchdog, { kind: "setup" }>) {
-    this.#runner = runner;
+  constructor(setup: Extract<ToWatchdog, { kind: "setup" }>) {
     this.#guard = new Guard(setup.times, setup.deadline);
     const { command, env } = keepingVariables(setup.command);
     this.#child = spawn("/bin/sh", ["-c", WRAPPER_SCRIPT, "rollcall", ...command], {
@@ -49,7 +47,7 @@ class Watchdog {
     });
     this.#child.once("exit", (code, signal) => this.#ended(code, signal));
     this.#goAheadPipe?.on("error", () => undefined);
-    if (this.#child.pid !== undefined) this.#sendToRunner({ kind: "started", group: this.#child.pid });
+    if (this.#child.pid !== undefined) writeLine(runner, { kind: "started", group: this.#child.pid });
   }
 
   feed(input: GuardInput): void {
@@ -87,18 +85,14 @@ class Watchdog {
         if (this.#child.pid !== undefined) this.#signal(this.#child.pid, effect.signal);
         return;
       case "report":
-        this.#sendToRunner({ kind: "ended", ...effect.end });
+        writeLine(runner, { kind: "ended", ...effect.end });
         // This process exits once the message is flushed.
-        this.#runner.end();
+        runner.end();
     }
   }
 
   get #goAheadPipe(): Writable | undefined {
     return (this.#child.stdio[PIPE_FD] as Writable | null | undefined) ?? undefined;
-  }
-
-  #sendToRunner(message: FromWatchdog): void {
-    writeLine(this.#runner, message);
   }
 }
 
@@ -120,7 +114,7 @@ function keepingVariables(command: readonly string[]): { command: readonly strin
 /** Creates the watchdog. Spawning the shell can throw, for example with too many arguments or no memory. */
 function startWatchdog(setup: Extract<ToWatchdog, { kind: "setup" }>): Watchdog | undefined {
   try {
-    return new Watchdog(runner, setup);
+    return new Watchdog(setup);
   } catch (error) {
     process.stderr.write(`rollcall: ${messageOf(error)}\n`);
     writeLine(runner, { kind: "ended", code: EXIT.cannotRun, signal: null, isLost: false });

@@ -1,29 +1,15 @@
 import { NoSuchNameError } from "../../kernel/errors/errors.ts";
-import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
-import {
-  type AddCommand,
-  addExamples,
-  type CommonFlags,
-  flagsOf,
-  integerParser,
-  runInCluster,
-  withCommonFlags,
-} from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, timeoutOption, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { formatValue } from "../format-values.ts";
 import {
   callMethod,
   isForMethod,
-  type MethodFlags,
+  type MessageFlags,
   readMessageFor,
   serviceHint,
   withMethodFlags,
 } from "../method-call.ts";
-
-interface Flags extends CommonFlags, MethodFlags {
-  readonly strict?: boolean;
-  readonly timeoutMs?: number;
-}
 
 export const addCall: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("call"))
@@ -32,18 +18,14 @@ export const addCall: AddCommand = (program, done) => {
     .argument("[message]", "JSON or plain text (default: read from standard input)")
     .option("--strict", "call the holder of a strict name");
   withMethodFlags(command)
-    .option(
-      "--timeout-ms <ms>",
-      "how long to wait for the answer (default: 5000)",
-      integerParser("--timeout-ms", 1, MAX_TIMER_MS),
-    )
+    .addOption(timeoutOption("how long to wait for the answer (default: 5000)"))
     .option("--json", "print the answer as JSON, even if it is text")
     .action(async (name: string, argument: string | undefined, args: readonly string[]) => {
-      const flags = flagsOf<Flags>(command);
+      const flags = command.opts<MessageFlags>();
       const message = await readMessageFor(flags, argument, args);
       const { strict = false, timeoutMs } = flags;
       const needs = { needsLeases: strict, target: flags.object ?? name };
-      const work = runInCluster(flags, needs, async ({ json, node, output, signal }) => {
+      const work = runInCluster(command, needs, async ({ json, node, output, signal }) => {
         const ofName = strict ? { strictName: name, scope: flags.scope } : { name, scope: flags.scope };
         const answer = await (isForMethod(flags)
           ? callMethod(node, flags, name, message, { timeoutMs, signal })

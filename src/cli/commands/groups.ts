@@ -1,5 +1,5 @@
 import { displayHostMeta } from "../../api/inside.ts";
-import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { escapeText, formatValue, plainOf } from "../format-values.ts";
 
@@ -9,7 +9,7 @@ export const addGroups: AddCommand = (program, done) => {
     .argument("[group]", "list only this group (exit code 3 if it is empty)")
     .option("--json", "print one JSON document")
     .action(async (group?: string) => {
-      const work = runInCluster(flagsOf(command), {}, async ({ json, output, scope: { groups } }) => {
+      const work = runInCluster(command, {}, async ({ json, output, scope: { groups } }) => {
         const names = group === undefined ? [...groups.list()].sort() : [group];
         const found = names.map((name) => ({ group: name, members: groups.members(name) }));
         // Members share equal metadata, which one budget for the whole document would cut off as repetition.

@@ -1,4 +1,4 @@
-import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 
 export const addNodes: AddCommand = (program, done) => {
@@ -6,7 +6,7 @@ export const addNodes: AddCommand = (program, done) => {
     .description("list the live nodes of the cluster")
     .option("--json", "print one JSON document")
     .action(async () => {
-      const work = runInCluster(flagsOf(command), {}, async ({ json, node, output }) => {
+      const work = runInCluster(command, {}, async ({ json, node, output }) => {
         // Omit this command's own temporary node.
         const others = node.nodes().filter(({ id }) => id !== node.id);
         if (json) output.document(others);

@@ -1,6 +1,6 @@
 import type { ObjectTypeView } from "../../api/inside.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
-import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { escapeText, formatValue } from "../format-values.ts";
 import type { Output } from "../output.ts";
@@ -11,7 +11,7 @@ export const addObjects: AddCommand = (program, done) => {
     .argument("[type]", "list only this type (exit code 3 if no node hosts it)")
     .option("--json", "print one JSON document")
     .action(async (type?: string) => {
-      const work = runInCluster(flagsOf(command), {}, async ({ json, node, output }) => {
+      const work = runInCluster(command, {}, async ({ json, node, output }) => {
         const { objectTypesOf } = await import("../../api/inside.ts");
         const all = await objectTypesOf(node);
         const types = type === undefined ? all : all.filter((view) => view.type === type);

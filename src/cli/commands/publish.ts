@@ -1,4 +1,4 @@
-import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { readMessage } from "../message.ts";
 
@@ -10,7 +10,7 @@ export const addPublish: AddCommand = (program, done) => {
     .option("--json", "print the number of members as JSON")
     .action(async (group: string, argument?: string) => {
       const message = await readMessage(argument);
-      const work = runInCluster(flagsOf(command), {}, async ({ json, node, output, scope, signal }) => {
+      const work = runInCluster(command, {}, async ({ json, node, output, scope, signal }) => {
         const members = scope.groups.publish(group, message);
         await node.flushed({ signal });
         if (json) output.document({ group, members });

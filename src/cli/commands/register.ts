@@ -1,9 +1,13 @@
-import { Option } from "commander";
-import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
-import { type AddCommand, addExamples, flagsOf, integerParser, withCommonFlags } from "../command.ts";
+import {
+  type AddCommand,
+  addExamples,
+  flagsOf,
+  integerOption,
+  timeoutOption,
+  withCommonFlags,
+} from "../command.ts";
 
-const DEFAULT_GRACE_MS = 5_000;
-const MAX_GRACE_MS = 3_600_000;
+const GRACE_MS = { min: 0, max: 3_600_000, byDefault: 5_000 };
 
 export const addRegister: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("register"))
@@ -16,18 +20,15 @@ export const addRegister: AddCommand = (program, done) => {
       "use a strict name: the command never runs twice at once, and gets ROLLCALL_FENCING_TOKEN",
     )
     .option("--no-wait", "if the name is taken, exit with code 5 instead of waiting")
-    .addOption(
-      new Option("--timeout-ms <ms>", "how long to wait for the name (default: no limit)")
-        .argParser(integerParser("--timeout-ms", 1, MAX_TIMER_MS))
-        .conflicts("wait"),
-    )
+    .addOption(timeoutOption("how long to wait for the name (default: no limit)").conflicts("wait"))
     .option("--again", "if the name is lost, wait for it again")
     .option("--meta <json>", "metadata for the name")
-    .option(
-      "--grace-ms <ms>",
-      "how long the command may take to end after the name is lost, and its children after a signal",
-      integerParser("--grace-ms", 0, MAX_GRACE_MS),
-      DEFAULT_GRACE_MS,
+    .addOption(
+      integerOption(
+        "--grace-ms <ms>",
+        "how long the command may take to end after the name is lost, and its children after a signal",
+        GRACE_MS,
+      ),
     )
     .action(async (name: string, args: readonly string[]) => {
       const { runWithName } = await import("../singleton/hold.ts");

@@ -1,29 +1,15 @@
 import { asOneWay } from "../../kernel/internal-symbols.ts";
-import { MAX_TIMER_MS } from "../../kernel/time/clock.ts";
-import {
-  type AddCommand,
-  addExamples,
-  type CommonFlags,
-  flagsOf,
-  integerParser,
-  runInCluster,
-  withCommonFlags,
-} from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, timeoutOption, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { lookUpStrict } from "../leases.ts";
 import {
   callMethod,
   isForMethod,
-  type MethodFlags,
+  type MessageFlags,
   readMessageFor,
   serviceHint,
   withMethodFlags,
 } from "../method-call.ts";
-
-interface Flags extends CommonFlags, MethodFlags {
-  readonly strict?: boolean;
-  readonly timeoutMs?: number;
-}
 
 export const addSend: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("send"))
@@ -34,17 +20,13 @@ export const addSend: AddCommand = (program, done) => {
     .argument("[message]", "JSON or plain text (default: read from standard input)")
     .option("--strict", "send it to the holder of a strict name");
   withMethodFlags(command)
-    .option(
-      "--timeout-ms <ms>",
-      "how long to wait for a service or an object (default: 5000)",
-      integerParser("--timeout-ms", 1, MAX_TIMER_MS),
-    )
+    .addOption(timeoutOption("how long to wait for a service or an object (default: 5000)"))
     .action(async (name: string, argument: string | undefined, args: readonly string[]) => {
-      const flags = flagsOf<Flags>(command);
+      const flags = command.opts<MessageFlags>();
       const message = await readMessageFor(flags, argument, args);
       const { strict = false, timeoutMs } = flags;
       const needs = { needsLeases: strict, target: flags.object ?? name };
-      const work = runInCluster(flags, needs, async ({ node, output, scope, signal }) => {
+      const work = runInCluster(command, needs, async ({ node, output, scope, signal }) => {
         if (isForMethod(flags)) {
           // This node is about to leave. An object skips calls whose caller is gone, so wait for its reply. A service's method
           // only has to start.

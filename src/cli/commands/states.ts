@@ -1,9 +1,17 @@
 import type { Command } from "commander";
-import { type AddCommand, addExamples, flagsOf, integerParser, withClusterFlags } from "../command.ts";
+import {
+  type AddCommand,
+  addExamples,
+  flagsOf,
+  integerOption,
+  timeoutOption,
+  withClusterFlags,
+} from "../command.ts";
 import type { StatesAction, StatesFlags } from "../states.ts";
 
 const KEY = ["<key>", "a string, or a JSON array of strings"] as const;
 const PREFIX = ["--prefix <text>", "only keys that start with this"] as const;
+const POSITIVE = { min: 1, max: Number.MAX_SAFE_INTEGER };
 
 export const addStates: AddCommand = (program, done) => {
   const states = withClusterFlags(program.command("states")).description(
@@ -13,11 +21,7 @@ export const addStates: AddCommand = (program, done) => {
     const command = withClusterFlags(states.command(action))
       .description(description)
       .argument("<type>", "an object type that a running node hosts")
-      .option(
-        "--timeout-ms <ms>",
-        "how long to wait for each answer of a host (default: 30000)",
-        integerParser("--timeout-ms", 1, 3_600_000),
-      )
+      .addOption(timeoutOption("how long to wait for each answer of a host (default: 30000)", 3_600_000))
       .action(async () => {
         const { runStates } = await import("../states.ts");
         const [type = "", key = ""] = command.args;
@@ -27,11 +31,7 @@ export const addStates: AddCommand = (program, done) => {
   };
   add("list", "print the keys that have a state, one per line")
     .option(...PREFIX)
-    .option(
-      "--limit <count>",
-      "stop after this many keys",
-      integerParser("--limit", 1, Number.MAX_SAFE_INTEGER),
-    )
+    .addOption(integerOption("--limit <count>", "stop after this many keys", POSITIVE))
     .option("--after <cursor>", "continue a listing that --limit has stopped")
     .option("--json", "print each key as JSON");
   add("show", "print what `export` writes about one object, indented")
@@ -42,10 +42,12 @@ export const addStates: AddCommand = (program, done) => {
   add("import", "read states from standard input, as `export` or `show` wrote them")
     .option("--overwrite", "replace the states that objects already have")
     .option("--any-type", "accept states that were exported from another type")
-    .option(
-      "--input-bytes <bytes>",
-      "the most input to keep in a temporary file (default: 1 TiB)",
-      integerParser("--input-bytes", 1, Number.MAX_SAFE_INTEGER),
+    .addOption(
+      integerOption(
+        "--input-bytes <bytes>",
+        "the most input to keep in a temporary file (default: 1 TiB)",
+        POSITIVE,
+      ),
     )
     .option("--json", "print the counts as JSON");
   addExamples(states, [

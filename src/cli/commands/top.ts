@@ -2,27 +2,18 @@ import { createColors } from "picocolors";
 import { familiesOf } from "../../api/inside.ts";
 import { pause } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
-import {
-  type AddCommand,
-  addExamples,
-  type CommonFlags,
-  flagsOf,
-  integerParser,
-  runInCluster,
-  type Visit,
-  withCommonFlags,
-} from "../command.ts";
+import { type AddCommand, addExamples, integerOption, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../format-events.ts";
+import type { CommandContext } from "../run-in-cluster.ts";
 import { type Line, type Rates, renderSnapshot, type Snapshot } from "../top/render.ts";
 
-interface Flags extends CommonFlags {
+interface Flags {
   readonly once?: boolean;
   readonly intervalMs: number;
 }
 
-const INTERVAL_MS = 1_000;
-const MAX_INTERVAL_MS = 3_600_000;
+const INTERVAL_MS = { min: 100, max: 3_600_000, byDefault: 1_000 };
 /** Only this many events are kept, because no screen shows more. */
 const MAX_EVENTS = 50;
 /** Fallback size if there is no terminal, or it reports no size. */
@@ -40,16 +31,11 @@ export const addTop: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("top"))
     .description("show a live view of nodes, names, groups and events, until Ctrl-C")
     .option("--once", "print the view once and exit")
-    .option(
-      "--interval-ms <ms>",
-      "how often to refresh",
-      integerParser("--interval-ms", 100, MAX_INTERVAL_MS),
-      INTERVAL_MS,
-    )
+    .addOption(integerOption("--interval-ms <ms>", "how often to refresh", INTERVAL_MS))
     .option("--json", "print each view as one line of JSON")
     .action(async () => {
-      const flags = flagsOf<Flags>(command);
-      const work = runInCluster(flags, { mayBeAlone: flags.once !== true }, async (context) => {
+      const flags = command.opts<Flags>();
+      const work = runInCluster(command, { mayBeAlone: flags.once !== true }, async (context) => {
         const sampler = new ClusterSampler(context);
         if (flags.once === true) show(context, sampler.snapshot());
         else await refreshLoop(context, sampler, flags.intervalMs);
@@ -60,7 +46,11 @@ export const addTop: AddCommand = (program, done) => {
   addExamples(command, ["top", "top --once", "top --interval-ms 5000 --json >> top.jsonl"]);
 };
 
-async function refreshLoop(context: Visit, sampler: ClusterSampler, intervalMs: number): Promise<void> {
+async function refreshLoop(
+  context: CommandContext,
+  sampler: ClusterSampler,
+  intervalMs: number,
+): Promise<void> {
   const { json, output, signal } = context;
   const isLive = process.stdout.isTTY && !json;
   const leave = (): void => output.write(LEAVE_ALT_SCREEN);
@@ -84,12 +74,12 @@ async function refreshLoop(context: Visit, sampler: ClusterSampler, intervalMs: 
   }
 }
 
-function show({ json, output }: Visit, snapshot: Snapshot): void {
+function show({ json, output }: CommandContext, snapshot: Snapshot): void {
   if (json) output.jsonLine(snapshot);
   else output.line(`${renderSnapshot(snapshot, FALLBACK_SIZE).map(colored).join("\n")}\n`);
 }
 
-function redraw({ output }: Visit, snapshot: Snapshot): void {
+function redraw({ output }: CommandContext, snapshot: Snapshot): void {
   // Some terminals report a size of 0.
   const columns = process.stdout.columns || FALLBACK_SIZE.columns;
   const rows = process.stdout.rows || FALLBACK_SIZE.rows;
@@ -100,16 +90,10 @@ function redraw({ output }: Visit, snapshot: Snapshot): void {
 }
 
 const colors = createColors();
+const STYLES = { plain: (text: string) => text, heading: colors.bold, warning: colors.yellow };
 
 function colored({ style, text }: Line): string {
-  switch (style) {
-    case "plain":
-      return text;
-    case "heading":
-      return colors.bold(text);
-    case "warning":
-      return colors.yellow(text);
-  }
+  return STYLES[style](text);
 }
 
 /**
@@ -117,12 +101,12 @@ function colored({ style, text }: Line): string {
  * snapshot.
  */
 class ClusterSampler {
-  readonly #context: Visit;
+  readonly #context: CommandContext;
   #events: { readonly atMs: number; readonly text: string }[] = [];
   #changes = 0;
   #previous: { atMs: number; changes: number; received: number; sent: number } | undefined;
 
-  constructor(context: Visit) {
+  constructor(context: CommandContext) {
     this.#context = context;
     const { node, scope, signal } = context;
     this.#follow(node.watchNodes({ signal }), formatNodeEvent);

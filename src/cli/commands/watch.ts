@@ -1,14 +1,8 @@
 import { Argument } from "commander";
-import {
-  type AddCommand,
-  addExamples,
-  flagsOf,
-  runInCluster,
-  type Visit,
-  withCommonFlags,
-} from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withCommonFlags } from "../command.ts";
 import { CommandError, EXIT } from "../exit-codes.ts";
 import { formatGroupEvent, formatNameEvent, formatNodeEvent } from "../format-events.ts";
+import type { CommandContext } from "../run-in-cluster.ts";
 
 const WATCH_TARGETS = ["names", "groups", "nodes"] as const;
 
@@ -22,7 +16,7 @@ export const addWatch: AddCommand = (program, done) => {
       if (what === "nodes" && key !== undefined) {
         throw new CommandError(EXIT.usage, `\`watch nodes\` accepts no key. Remove ${JSON.stringify(key)}.`);
       }
-      const work = runInCluster(flagsOf(command), { mayBeAlone: true }, async (context) => {
+      const work = runInCluster(command, { mayBeAlone: true }, async (context) => {
         const { node, output, scope, signal } = context;
         output.detectClosedPipe();
         if (what === "names") await printEvents(context, scope.names.watch(key, { signal }), formatNameEvent);
@@ -37,7 +31,7 @@ export const addWatch: AddCommand = (program, done) => {
 };
 
 async function printEvents<E>(
-  { json, output, signal }: Visit,
+  { json, output, signal }: CommandContext,
   events: AsyncIterable<E>,
   format: (event: E) => readonly string[],
 ): Promise<void> {

@@ -1,18 +1,7 @@
-import {
-  type AddCommand,
-  addExamples,
-  type CommonFlags,
-  flagsOf,
-  runInCluster,
-  withCommonFlags,
-} from "../command.ts";
+import { type AddCommand, addExamples, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { formatValue } from "../format-values.ts";
 import { lookUpStrict } from "../leases.ts";
-
-interface Flags extends CommonFlags {
-  readonly strict?: boolean;
-}
 
 export const addWhereis: AddCommand = (program, done) => {
   const command = withCommonFlags(program.command("whereis"))
@@ -21,10 +10,9 @@ export const addWhereis: AddCommand = (program, done) => {
     .option("--strict", "look up a strict name on the lease servers")
     .option("--json", "print one JSON document (`null` if there is no holder)")
     .action(async (name: string) => {
-      const flags = flagsOf<Flags>(command);
-      const isStrict = flags.strict === true;
+      const isStrict = command.opts<{ strict?: boolean }>().strict === true;
       const needs = { needsLeases: isStrict, target: name };
-      const work = runInCluster(flags, needs, async ({ json, output, scope, signal }) => {
+      const work = runInCluster(command, needs, async ({ json, output, scope, signal }) => {
         const { names, strictNames } = scope;
         const found = isStrict ? await lookUpStrict(strictNames, name, signal) : names.whereis(name);
         if (json) output.document(found ?? null);

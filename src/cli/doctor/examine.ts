@@ -1,10 +1,10 @@
 import { createColors } from "picocolors";
-import type { CommonFlags } from "../command.ts";
 import { readEnvironment } from "../environment.ts";
 import { EXIT } from "../exit-codes.ts";
 import { escapeText } from "../format-values.ts";
 import { Interrupts } from "../interrupts.ts";
 import { Output } from "../output.ts";
+import type { CommonFlags } from "../run-in-cluster.ts";
 import { checkCluster } from "./cluster.ts";
 import type { Finding, Level } from "./finding.ts";
 import { checkNodeVersion, checkRedisEncryption } from "./machine.ts";

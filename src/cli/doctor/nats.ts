@@ -1,8 +1,7 @@
 import type { NatsConnection } from "nats";
 import { namespaceOf } from "../../clients/default-namespace.ts";
 import { HostResolver } from "../../clients/host-resolver.ts";
-import type { ServerAddress } from "../../clients/nats/address.ts";
-import { hideSplitLogins, parseAddress } from "../../clients/nats/address.ts";
+import { hideSplitLogins, parseAddress, type ServerAddress } from "../../clients/nats/address.ts";
 import { checkNatsOptions, type NatsSettings } from "../../clients/nats/options.ts";
 import { isHandshakeFirst, negotiateTls, TlsError } from "../../clients/nats/tls.ts";
 import { connectTo, type GreetedServer, probeServer } from "../../drivers/jetstream/connect.ts";
@@ -37,7 +36,7 @@ export async function checkBus(environment: Environment): Promise<readonly Findi
     const what = `Nodes use the embedded bus on port ${busPort ?? EMBEDDED_PORT}, which connects only nodes of this machine.`;
     return [warn("bus", what, "If your nodes run on several machines, set NATS_URL.")];
   }
-  const addresses = natsAddresses(environment);
+  const addresses = hideSplitLogins(nats.map(parseAddress).filter((address) => address !== undefined));
   const greetings = await Promise.all(
     addresses.map(async (address) => ({
       address,
@@ -64,29 +63,19 @@ export function checkNatsServer(
   const old = checkVersion(version);
   const payload = Number(info["max_payload"]);
   const needed = MESSAGE_BYTES + OVERHEAD_BYTES;
-  return [
+  const findings = [
     old === undefined
       ? ok("bus", `The NATS server ${address} has version ${version}.${writeDeadlineAdvice(version)}`)
       : warn("bus", `NATS server ${address}: ${old}`, "Rollcall was not tested with older versions."),
-    ...(tls || negotiateTls(undefined, info) || isLoopback(host)
-      ? []
-      : [
-          warn(
-            "encryption",
-            `The connection to NATS at ${address} is not encrypted.`,
-            "Unless the network itself is encrypted, enable TLS on the server and use tls:// instead of nats://.",
-          ),
-        ]),
-    ...(payload >= needed
-      ? []
-      : [
-          warn(
-            "bus",
-            `The NATS server ${address} accepts only ${payload} bytes per message. Nodes allow ${MESSAGE_BYTES} (limits.messageBytes).`,
-            `Set max_payload of the server to ${needed} or more.`,
-          ),
-        ]),
   ];
+  if (!tls && !negotiateTls(undefined, info) && !isLoopback(host)) {
+    const remedy =
+      "Unless the network itself is encrypted, enable TLS on the server and use tls:// instead of nats://.";
+    findings.push(warn("encryption", `The connection to NATS at ${address} is not encrypted.`, remedy));
+  }
+  if (payload >= needed) return findings;
+  const what = `The NATS server ${address} accepts only ${payload} bytes per message. Nodes allow ${MESSAGE_BYTES} (limits.messageBytes).`;
+  return [...findings, warn("bus", what, `Set max_payload of the server to ${needed} or more.`)];
 }
 
 /** NATS does not tell a client this setting, so it cannot be checked. On later versions, a short deadline only loses messages. */
@@ -143,34 +132,26 @@ export async function checkJetstream(environment: Environment): Promise<LeaseRep
     }
     const replicas = existing?.config.num_replicas ?? serverPlan.replicas;
     const versionWarning = warnOfVersion(connection.info?.version ?? "", replicas);
-    const findings = [
-      ok(
-        "leases",
-        `JetStream is enabled for this account${isUsed ? `, and the stream ${stream} exists` : ""}.`,
-      ),
-      ...(versionWarning === undefined
-        ? []
-        : [leaseFinding("warn", versionWarning, "See docs/jetstream.md.")]),
-      ...(isUsed
-        ? []
-        : [skipped("leases", `The stream ${stream} does not exist yet. The first node will create it.`)]),
-    ];
+    const exists = isUsed ? `, and the stream ${stream} exists` : "";
+    const findings = [ok("leases", `JetStream is enabled for this account${exists}.`)];
+    if (versionWarning !== undefined)
+      findings.push(leaseFinding("warn", versionWarning, "See docs/jetstream.md."));
+    if (!isUsed)
+      findings.push(
+        skipped("leases", `The stream ${stream} does not exist yet. The first node will create it.`),
+      );
     return { findings, isUsed };
   } catch (error) {
     const what = `Cannot use JetStream: ${messageOf(error)}`;
-    const remedy =
-      environment.leases === undefined
-        ? `${ONE_SITE_ADVICE}. Enable JetStream, or set REDIS_URLS.`
-        : `${ONE_SITE_ADVICE}. Enable JetStream on the servers and for the account.`;
     // This is a failure only if JetStream was configured explicitly. Otherwise strict names may not be needed.
-    return {
-      findings: [
-        environment.leases === undefined
-          ? skipped("leases", `${what}. Strict names need it. ${remedy}`)
-          : fail("leases", what, remedy),
-      ],
-      isUsed: false,
-    };
+    const finding =
+      environment.leases === undefined
+        ? skipped(
+            "leases",
+            `${what}. Strict names need it. ${ONE_SITE_ADVICE}. Enable JetStream, or set REDIS_URLS.`,
+          )
+        : fail("leases", what, `${ONE_SITE_ADVICE}. Enable JetStream on the servers and for the account.`);
+    return { findings: [finding], isUsed: false };
   } finally {
     // Limit the wait, because a hung server does not respond to closing either.
     await waitAtMost(realClock, REPLY_TIMEOUT_MS, connection.close());
@@ -236,8 +217,4 @@ async function probe(address: ServerAddress, { natsTls }: Environment): Promise<
   const resolver = new HostResolver(realClock, REPLY_TIMEOUT_MS);
   if (isHandshakeFirst(natsTls)) return { address, info: undefined, host: await resolver.find(address.host) };
   return probeServer(address, resolver, { timeoutMs: REPLY_TIMEOUT_MS, clock: realClock });
-}
-
-function natsAddresses({ nats = [] }: Environment): readonly ServerAddress[] {
-  return hideSplitLogins(nats.map(parseAddress).filter((address) => address !== undefined));
 }

@@ -1,4 +1,3 @@
-import type { CommonFlags } from "../command.ts";
 import { type Environment, readEnvironment } from "../environment.ts";
 import { CommandError, EXIT } from "../exit-codes.ts";
 import { Interrupts } from "../interrupts.ts";
@@ -6,7 +5,8 @@ import { leaseTtlOf } from "../leases.ts";
 import { parseMeta } from "../message.ts";
 import { openNode } from "../open-node.ts";
 import { Output } from "../output.ts";
-import { AvailableAcquirer, StrictAcquirer } from "./acquirers.ts";
+import type { CommonFlags } from "../run-in-cluster.ts";
+import { availableAcquirer, strictAcquirer } from "./acquirers.ts";
 import type { GuardTimes } from "./protocol.ts";
 import { Singleton } from "./singleton.ts";
 
@@ -65,12 +65,12 @@ export async function runWithName(
     const say = (text: string): void => output.notice(`rollcall: ${text}`);
     const { timeoutMs = Number.POSITIVE_INFINITY } = flags;
     const options = { node, scope, name, meta, waits: flags.wait, timeoutMs, say };
-    const acquirer = isStrict ? new StrictAcquirer(options) : new AvailableAcquirer(options);
+    const acquire = isStrict ? strictAcquirer(options) : availableAcquirer(options);
     // From here on, signals are forwarded to the command.
     interrupts.removeHandlers();
     const timing = timingOf(environment, flags);
     const reacquires = flags.again === true;
-    const end = await new Singleton({ node, acquirer, name, command, ...timing, reacquires, say }).run();
+    const end = await new Singleton({ node, acquire, name, command, ...timing, reacquires, say }).run();
     if (end.isAbrupt) process.exit(end.exitCode);
     return end.exitCode;
   } catch (error) {

@@ -8,16 +8,16 @@ import type { Now } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
 import { exitCodeOf } from "../exit-codes.ts";
 import { onSignals } from "../interrupts.ts";
-import type { HeldName, NameAcquirer } from "./acquirers.ts";
+import type { AcquireName, HeldName } from "./acquirers.ts";
 import { KILL_TIMEOUT_MS } from "./guard.ts";
 import { type FromWatchdog, type GuardTimes, readLines, type ToWatchdog, writeLine } from "./protocol.ts";
 import { Runner, type RunnerEffect, type RunnerInput } from "./runner.ts";
 import { isSessionRunning, signalSession } from "./session.ts";
-import { addMs, systemNow } from "./system-clock.ts";
+import { systemNow } from "./system-clock.ts";
 
 interface SingletonOptions {
   readonly node: ClusterNode;
-  readonly acquirer: NameAcquirer;
+  readonly acquire: AcquireName;
   readonly name: string;
   readonly command: readonly string[];
   readonly times: GuardTimes;
@@ -107,13 +107,13 @@ export class Singleton {
   }
 
   async #acquire(): Promise<void> {
-    const { acquirer, node, say } = this.#options;
+    const { acquire, node, say } = this.#options;
     this.#acquiring = new AbortController();
     const { signal } = this.#acquiring;
     try {
       const holder = node.spawn();
       this.#process = holder;
-      const holding = await acquirer.acquire(holder, signal);
+      const holding = await acquire(holder, signal);
       this.#holding = holding;
       this.#feed({ kind: "granted", deadline: deadlineOf(holding) });
       // Listen only now, so that `lost` is never fed before `granted`.
@@ -149,11 +149,7 @@ export class Singleton {
       watchdog.once("error", (error) => say(`Cannot start the watchdog: ${error.message}`));
       const pipe = watchdog.stdio[PIPE_FD] as Socket;
       // Detect the exit by the pipe closing, not by the process's `exit` event, so that all earlier messages are read first.
-      readLines<FromWatchdog>(
-        pipe,
-        (message) => onInput(message),
-        () => onInput({ kind: "watchdogGone" }),
-      );
+      readLines<FromWatchdog>(pipe, onInput, () => onInput({ kind: "watchdogGone" }));
       writeLine(pipe, { kind: "setup", command, deadline, times });
     } catch (error) {
       say(`Cannot start the watchdog: ${error}`);
@@ -217,6 +213,7 @@ function describeError(error: unknown, name: string): string {
 
 /** Reads the clocks before the remaining time, so that any delay in between makes the deadline earlier, which is safe. */
 function deadlineOf(holding: HeldName): Now {
-  const now = systemNow();
-  return addMs(now, holding.remainingMs());
+  const { monotonicMs, wallMs } = systemNow();
+  const remainingMs = holding.remainingMs();
+  return { monotonicMs: monotonicMs + remainingMs, wallMs: wallMs + remainingMs };
 }

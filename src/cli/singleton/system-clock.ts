@@ -11,11 +11,6 @@ export function systemNow(): Now {
   };
 }
 
-/** Adds `ms` milliseconds to both clock readings. */
-export function addMs(now: Now, ms: number): Now {
-  return { monotonicMs: now.monotonicMs + ms, wallMs: now.wallMs + ms };
-}
-
 /**
  * Returns the milliseconds until the deadline. The monotonic clock stops while the machine is suspended, and the wall clock can
  * be changed, so the smaller remainder is used, as for leases.

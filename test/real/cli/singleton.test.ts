@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { NameAcquirer } from "../../../src/cli/singleton/acquirers.ts";
+import type { AcquireName } from "../../../src/cli/singleton/acquirers.ts";
 import { Singleton } from "../../../src/cli/singleton/singleton.ts";
 import { embeddedBus, startNode } from "../../../src/index.ts";
 import { freePort } from "../../support/network/free-port.ts";
@@ -17,17 +17,15 @@ test("when the CLI restarts a job, the first run's watchdog process does not kil
   await using node = await startNode({ cluster: "rounds", bus: embeddedBus({ port: await freePort() }) });
   let round = 0;
   // The name is lost in the first round and reacquired at once, before the pipe to the first watchdog is seen to close.
-  const line: NameAcquirer = {
-    acquire: async () => {
-      round += 1;
-      const lost = round === 1 ? AbortSignal.abort() : new AbortController().signal;
-      return { token: undefined, lost, remainingMs: () => 60_000, release: async () => undefined };
-    },
+  const acquire: AcquireName = async () => {
+    round += 1;
+    const lost = round === 1 ? AbortSignal.abort() : new AbortController().signal;
+    return { token: undefined, lost, remainingMs: () => 60_000, release: async () => undefined };
   };
   const said: string[] = [];
   const end = await new Singleton({
     node,
-    acquirer: line,
+    acquire,
     name: "job",
     command: ["sh", "-c", "exit 7"],
     times: { warnMs: 100, graceMs: 1_000, marginMs: 50 },

@@ -157,7 +157,6 @@ function drawHeader() {
       option.selected = name === scope;
       return option;
     },
-    () => {},
   );
 }
 
@@ -191,11 +190,7 @@ function drawReadiness(answer) {
     element("checks"),
     checks,
     ({ name }) => name,
-    () => {
-      const item = createElement("li");
-      item.append(createElement("b"), createElement("span"));
-      return item;
-    },
+    () => createElement("li", "", createElement("b"), createElement("span")),
     (item, { detail, name, ok }) => {
       item.dataset["ok"] = String(ok);
       setText(item.children[0], `${ok ? "✓" : "✕"} ${name}`);

@@ -96,12 +96,9 @@ const renderedRows = new WeakMap();
  */
 function createNameRow(row, evict) {
   const rowElement = createElement("tr");
-  const name = createElement("td", "name");
   const bdi = createElement("bdi", "", truncate(escapeInvisible(row.name), NAME_CHARS));
   bdi.title = truncate(escapeInvisible(row.name), 600);
-  name.append(bdi);
-  const holder = createElement("td", "holder");
-  holder.append(createElement("bdi"), createElement("small"));
+  const holder = createElement("td", "holder", createElement("bdi"), createElement("small"));
   const last = createElement("td", evict === undefined ? "token" : "act");
   if (evict !== undefined) {
     const button = createElement("button", "evict", "Evict");
@@ -110,7 +107,7 @@ function createNameRow(row, evict) {
     button.setAttribute("aria-label", `Evict ${truncate(escapeInvisible(row.name), NAME_CHARS)}`);
     last.append(button);
   }
-  rowElement.append(name, holder, createElement("td", "meta"), last);
+  rowElement.append(createElement("td", "name", bdi), holder, createElement("td", "meta"), last);
   return rowElement;
 }
 

@@ -1,6 +1,6 @@
 import { topMatches } from "../model/search.js";
 import { describeVerdict, pluralize, toPlainText, userText } from "../text/format.js";
-import { createElement, element, reconcile, setParts, setText } from "./dom.js";
+import { createDecoration, createElement, element, reconcile, setParts, setText } from "./dom.js";
 
 /**
  * @typedef {import("../model/model.js").Model} Model
@@ -32,13 +32,10 @@ export function drawTimeline(model, { kind, text }) {
     shown,
     ({ key }) => String(key),
     (entry) => {
-      const item = createElement("li", entry.tone);
-      const sign = createElement("span", "sign", TONE_ICONS[entry.tone]);
-      sign.setAttribute("aria-hidden", "true");
       const time = createElement("time", "", formatTime(entry.atMs));
       time.dateTime = new Date(entry.atMs).toISOString();
-      item.append(sign, createElement("p"), time);
-      return item;
+      const sign = createDecoration("sign", TONE_ICONS[entry.tone]);
+      return createElement("li", entry.tone, sign, createElement("p"), time);
     },
     (item, { parts }) => setParts(item.children[1], parts),
   );
@@ -68,15 +65,12 @@ export function drawClashes(model) {
     clashes.slice(0, 6),
     ({ atMs, timelineEvent }) => `${atMs} ${timelineEvent.number}`,
     ({ atMs, timelineEvent }) => {
-      const item = createElement("li");
       const name = createElement("strong");
       setParts(name, [userText(timelineEvent.name)]);
       const verdict = createElement("span");
       setParts(verdict, describeVerdict(timelineEvent));
-      item.append(name, verdict, createElement("time", "", formatTime(atMs)));
-      return item;
+      return createElement("li", "", name, verdict, createElement("time", "", formatTime(atMs)));
     },
-    () => {},
   );
   setText(element("clashes-more"), clashes.length > 6 ? `${clashes.length - 6} more in the timeline` : "");
 }
@@ -98,7 +92,8 @@ export function drawRates(seconds) {
   const context = canvas.getContext("2d");
   if (context === null) return;
   const style = getComputedStyle(canvas);
-  const max = Math.max(5, ...seconds.map(({ gained, lost, other }) => gained + lost + other));
+  const totals = seconds.map(({ gained, lost, other }) => gained + lost + other);
+  const max = Math.max(5, ...totals);
   context.clearRect(0, 0, width, height);
   context.fillStyle = style.getPropertyValue("--line");
   context.fillRect(0, height - ratio, width, ratio);
@@ -118,11 +113,7 @@ export function drawRates(seconds) {
       top -= size;
     }
   }
-  const recent =
-    seconds.slice(-10, -1).reduce((sum, { gained, lost, other }) => sum + gained + lost + other, 0) / 9;
+  const recent = totals.slice(-10, -1).reduce((sum, total) => sum + total, 0) / 9;
   setText(element("rate"), recent >= 10 ? Math.round(recent).toLocaleString("en") : recent.toFixed(1));
-  setText(
-    element("peak"),
-    `peak ${max === 5 ? Math.max(0, ...seconds.map((s) => s.gained + s.lost + s.other)) : max.toLocaleString("en")}`,
-  );
+  setText(element("peak"), `peak ${Math.max(0, ...totals).toLocaleString("en")}`);
 }

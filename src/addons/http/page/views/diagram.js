@@ -154,11 +154,10 @@ function title(id, { x, y }, text) {
 function createNode({ at, id }) {
   const group = createSvgElement("g");
   group.addEventListener("click", () => toggleNode(id));
-  const mark = createSvgElement("path", { class: "cross" });
   group.append(
     createSvgElement("circle", { class: "halo" }),
     createSvgElement("circle", { class: "body" }),
-    mark,
+    createSvgElement("path", { class: "cross" }),
     createSvgElement("title"),
   );
   move(group, at);

@@ -1,6 +1,4 @@
-/**
- * @typedef {import("../text/format.js").Part} Part
- */
+import { toPlainText } from "../text/format.js";
 
 const SVG_NAMESPACE = "http://www.w3.org/2000/svg";
 
@@ -20,13 +18,25 @@ export function element(id) {
  * @template {keyof HTMLElementTagNameMap} T
  * @param {T} tag
  * @param {string} [className]
- * @param {string} [text]
+ * @param {(Node | string)[]} children a string becomes text, never markup
  * @returns {HTMLElementTagNameMap[T]}
  */
-export function createElement(tag, className = "", text = "") {
+export function createElement(tag, className = "", ...children) {
   const created = document.createElement(tag);
   if (className !== "") created.className = className;
-  if (text !== "") created.textContent = text;
+  created.append(...children);
+  return created;
+}
+
+/**
+ * Creates an element that screen readers skip.
+ *
+ * @param {string} className
+ * @param {(Node | string)[]} children
+ */
+export function createDecoration(className, ...children) {
+  const created = createElement("span", className, ...children);
+  created.setAttribute("aria-hidden", "true");
   return created;
 }
 
@@ -54,11 +64,10 @@ export function setText(target, text) {
  * Renders a sentence. User-supplied names go in `<bdi>` elements, so that their text direction does not affect the rest.
  *
  * @param {Element} target
- * @param {readonly Part[]} parts
+ * @param {readonly import("../text/format.js").Part[]} parts
  */
 export function setParts(target, parts) {
-  const text = parts.map((part) => (typeof part === "string" ? part : part.userText)).join("");
-  if (target.textContent === text) return;
+  if (target.textContent === toPlainText(parts)) return;
   target.replaceChildren(
     ...parts.map((part) => (typeof part === "string" ? part : createElement("bdi", "said", part.userText))),
   );
@@ -72,7 +81,7 @@ export function setParts(target, parts) {
  * @param {readonly T[]} items
  * @param {(item: T) => string} keyOf
  * @param {(item: T) => Element} create
- * @param {(element: any, item: T) => void} update
+ * @param {(element: any, item: T) => void} [update]
  */
 export function reconcile(parent, items, keyOf, create, update) {
   const children = childrenByParent.get(parent) ?? new Map();
@@ -92,7 +101,7 @@ export function reconcile(parent, items, keyOf, create, update) {
     if (element === cursor || element.contains(document.activeElement)) cursor = element.nextElementSibling;
     else parent.insertBefore(element, cursor);
     // Update after insertion, so that the element can be measured.
-    update(element, item);
+    update?.(element, item);
   }
 }
 
@@ -130,7 +139,6 @@ export function setBadge(badge, kind) {
   badge.className = `badge ${kind.toLowerCase()}`;
   badge.title = KINDS[kind];
   setText(badge, kind);
-  return badge;
 }
 
 /** @type {WeakMap<Element, Map<string, Element>>} */

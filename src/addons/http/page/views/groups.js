@@ -2,7 +2,7 @@ import { formatCountNote, isJsonEqual, NAME_CHARS, setMeta } from "../model/dire
 import { topMatches } from "../model/search.js";
 import { pluralize } from "../text/format.js";
 import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
-import { createElement, element, keysInUse, reconcile, setText } from "./dom.js";
+import { createDecoration, createElement, element, keysInUse, reconcile, setText } from "./dom.js";
 import { OpenRows, partsOfRow } from "./open-rows.js";
 
 /**
@@ -71,9 +71,7 @@ export function drawGroups(model, text) {
 function createGroupRow(model, group) {
   const name = createElement("bdi", "", truncate(escapeInvisible(group), NAME_CHARS));
   name.title = truncate(escapeInvisible(group), 600);
-  const bar = createElement("span", "bar");
-  bar.setAttribute("aria-hidden", "true");
-  bar.append(createElement("span"));
+  const bar = createDecoration("bar", createElement("span"));
   return openGroups.create(group, [name, createElement("b"), bar, createElement("small")], (body) => {
     const filter = createElement("input");
     filter.placeholder = "Filter by node or pid";
@@ -114,14 +112,14 @@ function drawMembers(body, members) {
 
 /** @param {MemberRow} member */
 function createMember({ node, pid }) {
-  const holder = createElement("span");
-  holder.append(
-    createElement("bdi", "", truncate(nodeName(node), 40)),
+  const name = createElement("bdi", "", truncate(nodeName(node), 40));
+  const holder = createElement(
+    "span",
+    "",
+    name,
     createElement("small", "", pid.slice(nodeName(node).length)),
   );
-  const item = createElement("li");
-  item.append(holder, createElement("small"), createElement("div", "meta"));
-  return item;
+  return createElement("li", "", holder, createElement("small"), createElement("div", "meta"));
 }
 
 /**

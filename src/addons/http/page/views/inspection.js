@@ -81,7 +81,8 @@ function drawLists(parent, result) {
     parent,
     sections,
     ([list]) => list,
-    createSection,
+    ([list, title]) =>
+      createElement("div", `inspect-${list}`, createElement("h3", "", title), createElement("ul")),
     (section, [list, , figureOf]) =>
       reconcile(
         section.lastChild,
@@ -97,17 +98,9 @@ function drawLists(parent, result) {
   );
 }
 
-/** @param {Section} section */
-function createSection([list, title]) {
-  const section = createElement("div", `inspect-${list}`);
-  section.append(createElement("h3", "", title), createElement("ul"));
-  return section;
-}
-
 function createRow() {
-  const item = createElement("li");
-  item.append(createElement("span"), createElement("span", "figure"), createElement("small"));
-  return item;
+  const figure = createElement("span", "figure");
+  return createElement("li", "", createElement("span"), figure, createElement("small"));
 }
 
 /** @type {(row: Row, isExample: boolean) => import("../text/format.js").Part[]} */

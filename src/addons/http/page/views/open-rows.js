@@ -13,10 +13,7 @@ export class OpenRows {
    * @param {(body: HTMLElement) => void} fill called with an empty body each time that the row opens
    */
   create(key, heading, fill) {
-    const details = createElement("details", "row");
-    const summary = createElement("summary");
-    summary.append(...heading);
-    details.append(summary);
+    const details = createElement("details", "row", createElement("summary", "", ...heading));
     details.open = this.#keys.has(key);
     details.addEventListener("toggle", () => {
       details.children[1]?.remove();
@@ -29,9 +26,7 @@ export class OpenRows {
       details.append(body);
       fill(body);
     });
-    const item = createElement("li");
-    item.append(details);
-    return item;
+    return createElement("li", "", details);
   }
 }
 

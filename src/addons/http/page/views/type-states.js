@@ -20,13 +20,9 @@ const NEEDS_ADMIN = "Keys and states need an admin token. Enter it under Token, 
  * @param {string} type
  */
 export function showStates(body, type) {
-  const list = createElement("ul", "states");
-  list.append(
-    new OpenRows().create(type, [createElement("b", "", "Keys and states")], (inner) =>
-      showKeys(inner, type),
-    ),
-  );
-  body.append(list);
+  const heading = createElement("b", "", "Keys and states");
+  const row = new OpenRows().create(type, [heading], (inner) => showKeys(inner, type));
+  body.append(createElement("ul", "states", row));
 }
 
 /** Closes all key lists, so that no state outlasts the token that read it. */
@@ -46,8 +42,7 @@ function showKeys(body, type) {
   const prefix = createElement("input");
   prefix.placeholder = "Keys that start with…";
   prefix.setAttribute("aria-label", "Keys that start with");
-  const form = createElement("form");
-  form.append(prefix, createElement("button", "", "Find"));
+  const form = createElement("form", "", prefix, createElement("button", "", "Find"));
   const list = createElement("ul", "keys");
   const more = createElement("button", "", "More keys");
   form.hidden = true;
@@ -66,7 +61,6 @@ function showKeys(body, type) {
       [...keys].sort(([a], [b]) => (a === exact || (b !== exact && a < b) ? -1 : 1)),
       ([json]) => json,
       ([json, key]) => createKeyRow(openKeys, type, json, key),
-      () => {},
     );
     if (failure === undefined) form.hidden = false;
     more.hidden = isComplete || form.hidden;
@@ -145,11 +139,9 @@ function createKeyRow(openKeys, type, keyJson, key) {
   return openKeys.create(keyJson, [name], (body) => {
     const facts = createElement("small", "", "Reading the state…");
     const reload = createElement("button", "", "Reload");
-    const line = createElement("p", "title");
-    line.append(facts, reload);
     const json = createElement("pre");
     json.tabIndex = 0;
-    body.append(line, json);
+    body.append(createElement("p", "title", facts, reload), json);
     const load = async () => {
       try {
         const { alarmMs, state, version } = await requestJson(

@@ -1,10 +1,12 @@
 import { groupOf, hostMetaOf } from "../../api/inside.ts";
-import type { ClusterNode, Process, Scope } from "../../index.ts";
+import type { Process } from "../../index.ts";
 import { messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { asInternal, startingServicesOf } from "../../kernel/internal-symbols.ts";
-import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/time/clock.ts";
+import { monotonicNow, pause, waitAtMost } from "../../kernel/time/clock.ts";
 import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/time/retry-delay.ts";
+import type { ServiceBase } from "./base.ts";
+import { SERVICE_SCOPE } from "./sessions/internals.ts";
 
 /** The result of one readiness check. */
 interface Check {
@@ -24,20 +26,17 @@ interface Conditions {
   readonly requireLeases: boolean;
 }
 
+type Base = Pick<ServiceBase, "node" | "clock" | "hasLeaseServers">;
+
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
 /** A check waits this long for a store's first answer, a `ready` check or the topics' connection, so that a healthy node is ready at once. */
 const STARTUP_WAIT = { polls: 25, everyMs: 20 } as const;
-/** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
-export const SERVICE_SCOPE = "rollcall.service";
 
 /** Checks whether the node is ready to accept work. */
 export class Readiness {
-  readonly #node: ClusterNode;
-  readonly #scope: Scope;
-  readonly #clock: Clock;
-  readonly #hasLeaseServers: boolean;
+  readonly #base: Base;
   readonly #conditions: Conditions;
   readonly #self: Process;
   readonly #name: string;
@@ -46,22 +45,11 @@ export class Readiness {
   #busRoundTripMs = 0;
   #cached: { readonly health: Promise<Health>; readonly atMs: number } | undefined;
 
-  private constructor(
-    node: ClusterNode,
-    scope: Scope,
-    clock: Clock,
-    isStrict: boolean,
-    name: string,
-    self: Process,
-    conditions: Conditions,
-  ) {
-    this.#conditions = conditions;
-    this.#name = name;
-    this.#node = node;
-    this.#scope = scope;
-    this.#clock = clock;
-    this.#hasLeaseServers = isStrict;
+  private constructor(base: Base, name: string, self: Process, conditions: Conditions) {
+    this.#base = base;
+    this.#name = `${base.node.name} ${name}`;
     this.#self = self;
+    this.#conditions = conditions;
   }
 
   /**
@@ -70,16 +58,14 @@ export class Readiness {
    * @throws any error from registering that process
    */
   static async create(
-    node: ClusterNode,
-    clock: Clock,
-    isStrict: boolean,
+    base: Base,
     name: string,
     self: Process,
     conditions: Conditions = { waitForServices: false, requireLeases: true },
   ): Promise<Readiness> {
     try {
-      const scope = await node.scope(SERVICE_SCOPE);
-      const readiness = new Readiness(node, scope, clock, isStrict, `${node.name} ${name}`, self, conditions);
+      const scope = await base.node.scope(SERVICE_SCOPE);
+      const readiness = new Readiness(base, name, self, conditions);
       // Measure the bus ahead of the first check, which reports any failure.
       await Promise.all([scope.names.register(readiness.#name, self), readiness.#flush().catch(() => {})]);
       return readiness;
@@ -105,7 +91,7 @@ export class Readiness {
   }
 
   async status(): Promise<Health> {
-    const { monotonicMs } = this.#clock.now();
+    const { monotonicMs } = this.#base.clock.now();
     if (this.#cached === undefined || monotonicMs - this.#cached.atMs > CACHE_MS)
       this.#cached = { health: this.#check(), atMs: monotonicMs };
     return this.#cached.health;
@@ -117,8 +103,8 @@ export class Readiness {
     const checks: Check[] = await Promise.all([
       check("bus", "The bus accepts messages.", () => this.#checkBus()),
       check("self", "The node answers a call to itself.", () =>
-        this.#node.call(
-          { name: this.#name, scope: this.#scope.scope },
+        this.#base.node.call(
+          { name: this.#name, scope: SERVICE_SCOPE },
           "are you there?",
           asInternal({ timeoutMs: CHECK_TIMEOUT_MS }),
         ),
@@ -136,15 +122,15 @@ export class Readiness {
   async #checkBus(): Promise<void> {
     const flushed = this.#flush().then(() => true);
     const limitMs = Math.max(CHECK_TIMEOUT_MS, retryDelayMs(this.#busRoundTripMs, 0));
-    await waitAtMost(this.#clock, limitMs, flushed);
+    await waitAtMost(this.#base.clock, limitMs, flushed);
     if (!(await Promise.race([flushed, false]))) throw new TimeoutError("flushed", Math.round(limitMs));
   }
 
   /** May outlast its check, so that the next check knows if the path has become longer. */
   async #flush(): Promise<void> {
-    const beganAtMs = monotonicNow(this.#clock);
-    await this.#node.flushed(asInternal({ timeoutMs: MAX_RETRY_MS }));
-    this.#busRoundTripMs = monotonicNow(this.#clock) - beganAtMs;
+    const beganAtMs = monotonicNow(this.#base.clock);
+    await this.#base.node.flushed(asInternal({ timeoutMs: MAX_RETRY_MS }));
+    this.#busRoundTripMs = monotonicNow(this.#base.clock) - beganAtMs;
   }
 
   /**
@@ -152,7 +138,8 @@ export class Readiness {
    * that peer may be at fault. If all of several peers are silent, this node is.
    */
   #checkTables(): Check {
-    const others = this.#node.nodes().filter(({ id }) => id !== this.#node.id);
+    const { node } = this.#base;
+    const others = node.nodes().filter(({ id }) => id !== node.id);
     const reachable = others.filter(({ state }) => state === "up").length;
     const detail = `${reachable} of ${others.length} other nodes are reachable.`;
     return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
@@ -164,8 +151,8 @@ export class Readiness {
    */
   #checkStores(): Promise<readonly Check[]> {
     return this.#poll("stores", () => {
-      for (const type of Object.keys(this.#node.stats().objects.byType)) {
-        const [meta] = this.#node.groups.localMembers(groupOf(type)).map(hostMetaOf);
+      for (const type of Object.keys(this.#base.node.stats().objects.byType)) {
+        const [meta] = this.#base.node.groups.localMembers(groupOf(type)).map(hostMetaOf);
         const problem = meta?.hasOtherStore ? "is not that of the other hosts" : "has not answered yet";
         if (meta?.isUnready === true) return `The store of type ${quote(type)} ${problem}.`;
       }
@@ -174,13 +161,13 @@ export class Readiness {
   }
 
   #checkTopics(): Promise<readonly Check[]> {
-    return this.#poll("topics", () => this.#node.stats().topicProblem ?? undefined);
+    return this.#poll("topics", () => this.#base.node.stats().topicProblem ?? undefined);
   }
 
   /** As with stores, a failure after the first success does not count. */
   #checkServices(): Promise<readonly Check[]> {
     return this.#poll("services", () => {
-      const [service] = this.#conditions.waitForServices ? startingServicesOf(this.#node) : [];
+      const [service] = this.#conditions.waitForServices ? startingServicesOf(this.#base.node) : [];
       if (service === undefined) return undefined;
       return `The \`ready\` check of service ${quote(service)} has not succeeded yet.`;
     });
@@ -193,16 +180,16 @@ export class Readiness {
         const problem = findProblem();
         if (problem === undefined) return;
         if (poll === STARTUP_WAIT.polls) throw new Error(problem);
-        await pause(this.#clock, STARTUP_WAIT.everyMs);
+        await pause(this.#base.clock, STARTUP_WAIT.everyMs);
       }
     });
     return result.ok ? [] : [result];
   }
 
   #checkLeases(): Check {
-    if (!this.#hasLeaseServers)
+    if (!this.#base.hasLeaseServers)
       return { name: "leases", ok: true, detail: "No lease servers are configured." };
-    const { needed, reached, servers } = this.#node.stats().leases;
+    const { needed, reached, servers } = this.#base.node.stats().leases;
     if (servers === 0) return { name: "leases", ok: true, detail: "No strict name has been used yet." };
     const detail = `${reached} of ${servers} lease servers are available (${needed} needed).`;
     return { name: "leases", ok: reached >= needed || !this.#conditions.requireLeases, detail };

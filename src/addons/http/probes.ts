@@ -1,5 +1,4 @@
 import type { ClusterNode } from "../../index.ts";
-import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
 import { whenResolved } from "../../kernel/when-resolved.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";
@@ -27,10 +26,10 @@ export interface Probes extends AsyncDisposable {
 export async function startProbes(node: ClusterNode, options: ProbeOptions = {}): Promise<Probes> {
   checkNode(node);
   const { host, port, processMetrics, ...checks } = parseProbeOptions(options);
-  const logger = safeLogger(options.logger ?? defaultLoggers.get(node) ?? warningsToStderr);
   // The service's parts count names, groups and their events. Without watchers, they need no log of changes.
-  const parts = await createParts(node, parseServiceOptions({ limits: { watchLog: 1 }, ...checks }), logger);
-  const { readiness, tableFeeds } = parts;
+  const settings = parseServiceOptions({ limits: { watchLog: 1 }, ...checks });
+  const parts = await createParts(node, settings, options.logger);
+  const { logger, readiness, tableFeeds } = parts;
   const metrics = createMetrics(parts, new WebSockets(parts), processMetrics);
   for (const { name } of metrics.getMetricsAsArray())
     if (name.startsWith("rollcall_http_")) metrics.removeSingleMetric(name);

@@ -1,11 +1,9 @@
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import type { Now } from "../../kernel/time/clock.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
+import type { ServiceLimits } from "./limits.ts";
 
-interface BucketLimits {
-  readonly requestsPerSecond: number;
-  readonly requestBurst: number;
-}
+type BucketLimits = Pick<ServiceLimits, "requestsPerSecond" | "requestBurst">;
 
 /** Maximum number of tracked clients. Beyond it, the least recently seen client is evicted, which resets its bucket to full. */
 const MAX_CLIENTS = 10_000;

@@ -37,6 +37,14 @@ function oneOf<const Forms extends readonly z.ZodObject[]>(forms: Forms): z.ZodU
   return z.union(forms, { error: `Invalid input: expected one of ${listed}` });
 }
 
+export const count = (description: string) => z.number().openapi({ description });
+export const flag = (description: string) => z.boolean().openapi({ description });
+export const strings = (description: string) => z.array(z.string()).readonly().openapi({ description });
+export const list = <S extends z.ZodRawShape>(description: string, shape: S) =>
+  z.array(z.object(shape)).readonly().openapi({ description });
+export const integerParameter = (min: number, max: number) =>
+  z.coerce.number().int().min(min).max(max).openapi(INTEGER);
+
 export const nameSchema = z.string().min(1).openapi({ example: "chat/room-7" });
 export const scopeSchema = z.string().min(1).openapi({
   example: "default",
@@ -44,10 +52,7 @@ export const scopeSchema = z.string().min(1).openapi({
 });
 const anyJson = z.unknown().openapi({ description: "Any JSON", example: { text: "hello" } });
 /** Any JSON value, but required. */
-const message = z
-  .unknown()
-  .refine((value) => value !== undefined, { error: "is missing" })
-  .openapi({ description: "Any JSON", example: { text: "hello" } });
+const message = anyJson.refine((value) => value !== undefined, { error: "is missing" });
 const timeoutMs = z
   .number()
   .int()
@@ -80,7 +85,7 @@ export const openSession = z.strictObject({
     }),
 });
 
-export const graceMs = z.coerce.number().int().min(SESSION_GRACE.min).max(SESSION_GRACE.max).openapi(INTEGER);
+export const graceMs = integerParameter(SESSION_GRACE.min, SESSION_GRACE.max);
 
 export const sessionView = z
   .object({
@@ -102,19 +107,13 @@ export const sessionView = z
 export const register = z.strictObject({
   meta: anyJson.optional(),
   timeoutMs: timeoutMs.optional(),
-  takeOver: z
-    .boolean()
-    .optional()
-    .openapi({ description: "Take the name from its current holder. Default: false" }),
+  takeOver: flag("Take the name from its current holder. Default: false").optional(),
 });
 
 export const registerStrict = z.strictObject({
   meta: anyJson.optional(),
   timeoutMs: timeoutMs.optional(),
-  wait: z
-    .boolean()
-    .optional()
-    .openapi({ description: "Queue for the name while another process holds it. Default: false" }),
+  wait: flag("Queue for the name while another process holds it. Default: false").optional(),
 });
 
 export const join = z.strictObject({ meta: anyJson.optional() });
@@ -187,7 +186,7 @@ export const memberView = z
     node,
     meta: anyJson,
     joins: z.number().openapi({ example: 1 }),
-    internal: z.boolean().optional().openapi({ description: "True if the membership is Rollcall's own" }),
+    internal: flag("True if the membership is Rollcall's own").optional(),
   })
   .openapi("Member");
 export const nodeView = z
@@ -206,46 +205,33 @@ export const objectTypeView = z
   .object({
     type: z.string().openapi({ example: "list" }),
     strict: z.boolean(),
-    stored: z.boolean().openapi({ description: "Whether states are kept in a store" }),
+    stored: flag("Whether states are kept in a store"),
     free: z.number().openapi({
       description: "How many of the 1,024 shards no node owns, because their objects have not been called",
       example: 1_012,
     }),
-    hosts: z
-      .array(
-        z.object({
-          node,
-          deployment: z.number().openapi({ example: 0 }),
-          ready: z.boolean().openapi({
-            description:
-              "false while the node is leaving, or while strict objects cannot reach their lease servers",
-          }),
-          shards: z.number().openapi({ description: "The number of shards that the node owns", example: 12 }),
-          active: z
-            .number()
-            .nullable()
-            .openapi({ description: "Objects that run there. null: it did not answer", example: 15 }),
-          awaited: z.object({ shards: z.number(), forMs: z.number() }).openapi({
-            description: "Shards that calls wait for, and for how long",
-            example: { shards: 0, forMs: 0 },
-          }),
-          failing: z
-            .array(
-              z.object({
-                key: keySchema,
-                times: z.number(),
-                reason: z.string(),
-                byStore: z.boolean().optional(),
-              }),
-            )
-            .readonly()
-            .openapi({
-              description: "Objects that recently failed to start. `byStore`: because the store failed",
-            }),
-        }),
-      )
-      .readonly()
-      .openapi({ description: "Empty if objects of this type are called but no node hosts it" }),
+    hosts: list("Empty if objects of this type are called but no node hosts it", {
+      node,
+      deployment: z.number().openapi({ example: 0 }),
+      ready: flag(
+        "false while the node is leaving, or while strict objects cannot reach their lease servers",
+      ),
+      shards: z.number().openapi({ description: "The number of shards that the node owns", example: 12 }),
+      active: z
+        .number()
+        .nullable()
+        .openapi({ description: "Objects that run there. null: it did not answer", example: 15 }),
+      awaited: z.object({ shards: z.number(), forMs: z.number() }).openapi({
+        description: "Shards that calls wait for, and for how long",
+        example: { shards: 0, forMs: 0 },
+      }),
+      failing: list("Objects that recently failed to start. `byStore`: because the store failed", {
+        key: keySchema,
+        times: z.number(),
+        reason: z.string(),
+        byStore: z.boolean().optional(),
+      }),
+    }),
     missedBy: nodes.openapi({ description: "Nodes that have called its objects though no node hosts it" }),
   })
   .openapi("ObjectType");
@@ -255,10 +241,10 @@ export const singletonView = z
     strict: z.boolean(),
     running: nodes.openapi({ description: "One node; after a network split perhaps several" }),
     standingBy: nodes,
-    failures: z
-      .array(z.object({ node, reason: z.string() }))
-      .readonly()
-      .openapi({ description: "Why it failed to start or stop on a node. Cleared once it succeeds" }),
+    failures: list("Why it failed to start or stop on a node. Cleared once it succeeds", {
+      node,
+      reason: z.string(),
+    }),
   })
   .openapi("Singleton");
 export const familyViews = z
@@ -267,13 +253,10 @@ export const familyViews = z
       .object({
         name: z.string().openapi({ example: "feed" }),
         strict: z.boolean(),
-        jobs: z.number().openapi({ description: "Keys that are assigned to a node, running or not" }),
+        jobs: count("Keys that are assigned to a node, running or not"),
         nodes: z.array(z.object({ node, running: z.number() })).readonly(),
-        failingCount: z.number().openapi({ description: "Jobs that have failed and do not run" }),
-        failing: z
-          .array(z.object({ key: z.string(), node, reason: z.string() }))
-          .readonly()
-          .openapi({ description: "Up to five of them" }),
+        failingCount: count("Jobs that have failed and do not run"),
+        failing: list("Up to five of them", { key: z.string(), node, reason: z.string() }),
       })
       .openapi("SingletonFamily"),
   )
@@ -285,10 +268,7 @@ const eventSchema = <K extends string, S extends z.ZodRawShape>(kind: K, shape: 
     id: z.number().openapi({ example: 1 }),
     kind: z.literal(kind),
     ...shape,
-    missed: z
-      .number()
-      .optional()
-      .openapi({ description: "How many messages were dropped before this event" }),
+    missed: count("How many messages were dropped before this event").optional(),
   });
 const nameFields = { name: nameSchema, scope: scopeSchema };
 const messageFields = { message: anyJson, from: pid.optional(), token: token.optional() };
@@ -346,15 +326,13 @@ export const problemView = z
   })
   .openapi("Problem");
 
-const count = (max: number) => z.coerce.number().int().min(1).max(max);
-
 export const scopeQuery = z.object({ scope: scopeSchema.default("default") });
 export const pageQuery = scopeQuery.extend({
   prefix: z.string().default("").openapi({ example: "room:" }),
   after: z.string().optional().openapi({ description: "`next` of the previous page" }),
-  limit: count(PAGE_SIZE.max)
+  limit: integerParameter(1, PAGE_SIZE.max)
     .default(PAGE_SIZE.byDefault)
-    .openapi({ ...INTEGER, example: PAGE_SIZE.byDefault }),
+    .openapi({ example: PAGE_SIZE.byDefault }),
 });
 export const watchQuery = scopeQuery.extend({
   key: z.string().optional().openapi({ description: "Only this name, group or node" }),
@@ -365,7 +343,7 @@ export const evictQuery = scopeQuery.extend({
     .optional()
     .openapi({ description: "The expected holder. If another process has the name, the answer is 409" }),
 });
-export const waitQuery = scopeQuery.extend({ timeoutMs: count(MAX_WAIT_MS).optional().openapi(INTEGER) });
+export const waitQuery = scopeQuery.extend({ timeoutMs: integerParameter(1, MAX_WAIT_MS).optional() });
 export const eventsQuery = z.object({
   after: z.coerce
     .number()
@@ -373,11 +351,7 @@ export const eventsQuery = z.object({
     .min(0)
     .optional()
     .openapi({ ...INTEGER, description: "The id of the last event that you have", example: 0 }),
-  waitMs: z.coerce
-    .number()
-    .int()
-    .min(0)
-    .max(60_000)
+  waitMs: integerParameter(0, 60_000)
     .default(0)
-    .openapi({ ...INTEGER, description: "How long to wait for an event", example: 25_000 }),
+    .openapi({ description: "How long to wait for an event", example: 25_000 }),
 });

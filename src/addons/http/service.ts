@@ -4,19 +4,19 @@ import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import type { ClusterNode, Scope } from "../../index.ts";
 import { InvalidArgumentError, TimeoutError } from "../../kernel/errors/errors.ts";
-import { defaultLoggers, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
+import { defaultLoggers, type Logger, safeLogger, warningsToStderr } from "../../kernel/logging/logger.ts";
 import { MemoryGauge } from "../../kernel/memory/memory-gauge.ts";
 import { ProcessMemory } from "../../kernel/memory/process-memory.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
 import { announce, exposeGauges } from "../../kernel/telemetry/gauges.ts";
-import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../web/problem.ts";
+import { INTERNAL_PROBLEM, problemOf, ServiceError } from "../web/problem.ts";
 import { systemClock } from "../web/system-clock.ts";
 import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";
 import { cutConnection } from "./cut-connection.ts";
 import { hasLeases, TableFeeds } from "./feeds/table-feeds.ts";
-import { Readiness, SERVICE_SCOPE } from "./health.ts";
+import { Readiness } from "./health.ts";
 import { baseUrlOf, listen } from "./listen.ts";
 import { createMetrics } from "./metrics.ts";
 import { isLoopback, parseServiceOptions, type ServiceOptions, type ServiceSettings } from "./options.ts";
@@ -25,7 +25,7 @@ import { headersOf } from "./problem-headers.ts";
 import { RateLimiter } from "./rate-limiter.ts";
 import { secretId } from "./secrets.ts";
 import { forwardUpgrade } from "./sessions/forwarding.ts";
-import { Internals } from "./sessions/internals.ts";
+import { Internals, SERVICE_SCOPE } from "./sessions/internals.ts";
 import { Operations } from "./sessions/operations.ts";
 import { isForwarded, Relay } from "./sessions/relay.ts";
 import { RemoteSessionError } from "./sessions/session-id.ts";
@@ -80,11 +80,7 @@ export async function startService(
 ): Promise<Service & AsyncDisposable> {
   checkNode(node);
   const settings = parseServiceOptions(options);
-  const parts = await createParts(
-    node,
-    settings,
-    safeLogger(options.logger ?? defaultLoggers.get(node) ?? warningsToStderr),
-  );
+  const parts = await createParts(node, settings, options.logger);
   const service = new HttpService(parts, settings);
   try {
     await waitUntilKnown(parts);
@@ -123,45 +119,29 @@ export function checkNode(node: ClusterNode): void {
 export async function createParts(
   node: ClusterNode,
   settings: ServiceSettings,
-  logger: ServiceParts["logger"],
+  ownLogger: Logger | undefined,
 ): Promise<ServiceParts> {
   const { hasDefaultInboxBytes, host, hosts, limits, origins, ownToken, scopes, tokens } = settings;
+  const logger = safeLogger(ownLogger ?? defaultLoggers.get(node) ?? warningsToStderr);
   const clock = systemClock();
   const random = new SystemRandom();
   const opened = new Map<string, Scope>([["default", scopeOf(node)]]);
   for (const scope of scopes) if (!opened.has(scope)) opened.set(scope, await node.scope(scope));
-  const isStrict = hasLeases(node);
+  const hasLeaseServers = hasLeases(node);
   const internals = new Internals(node, await node.scope(SERVICE_SCOPE));
-  const relay = new Relay({ node, clock, random, limits });
-  const readiness = await Readiness.create(node, clock, isStrict, secretId(random), relay.process, settings);
+  const base = { node, scopes: opened, hasLeaseServers, clock, random, logger, limits, internals };
+  const relay = new Relay(base);
+  const readiness = await Readiness.create(base, secretId(random), relay.process, settings);
   void Promise.race([relay.draining, relay.process.exited]).then(() => readiness.leave());
-  const sessions = new Sessions({
-    gauge: hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined,
-    node,
-    scopes: opened,
-    clock,
-    random,
-    limits,
-    internals,
-    home: relay.process.pid,
-  });
+  const gauge = hasDefaultInboxBytes ? new MemoryGauge(new ProcessMemory()) : undefined;
+  const sessions = new Sessions(base, relay.process.pid, gauge);
   const tableFeeds = new TableFeeds({
-    node,
-    scopes: [...opened.values()],
-    clock,
-    random,
-    limits,
-    logger,
-    internals,
-    hasLeaseServers: isStrict,
+    ...base,
     onFreed: (pid, scope, name) => sessions.ofPid(pid)?.onNameFreed(scope, name),
-    onJoined: (group) => sessions.leaveClosedGroups(group, logger),
+    onJoined: (group) => sessions.leaveClosedGroups(group),
   });
   return {
-    node,
-    clock,
-    logger,
-    limits,
+    ...base,
     access: new AccessControl({
       tokens,
       hasOwnToken: ownToken !== undefined,
@@ -170,12 +150,11 @@ export async function createParts(
       origins,
       isLoopback: isLoopback(host),
     }),
-    internals,
     rateLimiter: new RateLimiter(limits),
     sessions,
     relay,
-    operations: new Operations({ node, clock, scopes: opened, sessions, limits, internals }),
-    tableFeeds: tableFeeds,
+    operations: new Operations(base, sessions),
+    tableFeeds,
     readiness,
     counts: { requests: new Map(), problems: new Map() },
   };
@@ -299,7 +278,7 @@ class HttpService implements Service {
   }
 
   #upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const { rateLimiter, clock, logger } = this.#parts;
+    const { rateLimiter, clock } = this.#parts;
     // Ignore socket errors: they only close this connection.
     socket.on("error", () => {});
     if (incoming.headers.upgrade?.toLowerCase() !== "websocket") {
@@ -315,11 +294,7 @@ class HttpService implements Service {
       }
       this.#webSockets.accept(incoming, socket, head, url);
     } catch (error) {
-      const refuse = (why: unknown): void => {
-        const problem = problemOf(why);
-        if (problem === undefined) logger.error({ error: why }, "Cannot open a WebSocket.");
-        this.#refuse(incoming, socket, problem ?? INTERNAL_PROBLEM);
-      };
+      const refuse = (why: unknown): void => this.#refuse(incoming, socket, why);
       if (error instanceof RemoteSessionError)
         forwardUpgrade({ incoming, socket, head, relay: this.#parts.relay, home: error.home, refuse });
       else refuse(error);
@@ -333,17 +308,17 @@ class HttpService implements Service {
   #ignoreUpgrade(incoming: IncomingMessage, socket: Duplex): void {
     const { headers } = incoming;
     if (headers["transfer-encoding"] !== undefined || Number(headers["content-length"] ?? 0) > 0) {
-      const problem = problemOf(
-        new ServiceError("BAD_REQUEST", "Send the body over HTTP/1.1, without an Upgrade header."),
-      );
-      this.#refuse(incoming, socket, problem ?? INTERNAL_PROBLEM);
+      const why = "Send the body over HTTP/1.1, without an Upgrade header.";
+      this.#refuse(incoming, socket, new ServiceError("BAD_REQUEST", why));
       return;
     }
     this.#server.emit("request", incoming, responseOn(socket, incoming));
   }
 
   /** Sends an error response and closes the connection, by force if the client keeps it open. */
-  #refuse(incoming: IncomingMessage, socket: Duplex, problem: Problem): void {
+  #refuse(incoming: IncomingMessage, socket: Duplex, error: unknown): void {
+    const problem = problemOf(error) ?? INTERNAL_PROBLEM;
+    if (problem === INTERNAL_PROBLEM) this.#parts.logger.error({ error }, "Cannot open a WebSocket.");
     const outgoing = responseOn(socket, incoming);
     outgoing.statusCode = problem.status;
     outgoing.setHeaders(new Headers(headersOf(problem))).end(`${JSON.stringify(problem)}\n`);

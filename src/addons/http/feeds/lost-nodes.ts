@@ -39,20 +39,21 @@ export class LostNodesTable {
   readonly #dirty = new Set<string>();
   readonly #defer: (run: () => void) => void;
   readonly #nodes: Pick<NodesTable, "has" | "hasName">;
-  #feed: Pick<TableFeed, "append"> | undefined;
+  readonly #feed: Pick<TableFeed, "append">;
 
   /** @param later runs a function at the end of this event loop turn, so that a purge of many names is emitted as one change */
-  constructor(later: (run: () => void) => void, nodes: Pick<NodesTable, "has" | "hasName">) {
+  constructor(
+    later: (run: () => void) => void,
+    nodes: Pick<NodesTable, "has" | "hasName">,
+    feed: Pick<TableFeed, "append">,
+  ) {
     this.#defer = later;
     this.#nodes = nodes;
+    this.#feed = feed;
   }
 
   *rows(): Iterable<Row> {
     for (const [key, row] of this.#rows) yield { key, text: () => JSON.stringify(row) };
-  }
-
-  setFeed(feed: Pick<TableFeed, "append">): void {
-    this.#feed = feed;
   }
 
   apply(table: string, { event, data }: TimelineEvent, at: string): void {
@@ -109,7 +110,7 @@ export class LostNodesTable {
   #emitChanges(): void {
     for (const id of this.#dirty) {
       const row = this.#rows.get(id);
-      if (row !== undefined) this.#feed?.append({ key: id, event: "lost", text: JSON.stringify(row) });
+      if (row !== undefined) this.#feed.append({ key: id, event: "lost", text: JSON.stringify(row) });
     }
     this.#dirty.clear();
   }

@@ -18,9 +18,10 @@ interface Endpoint<
   readonly tag: string;
   readonly summary: string;
   readonly description?: string;
-  /** Schemas of the path parameters, query and body, or `{}` if there are none. */
-  readonly request: R;
-  readonly status: S;
+  /** Schemas of the path parameters, query and body, if there are any. */
+  readonly request?: R;
+  /** The status of the success response. Default: 200. */
+  readonly status?: S;
   /** The description of the success response. */
   readonly returns: string;
   readonly body: B;
@@ -37,8 +38,8 @@ export function endpoint<
   const M extends Method,
   const P extends string,
   R extends object,
-  const S extends number,
   B extends z.ZodType,
+  const S extends number = 200,
 >(spec: Endpoint<M, P, R, S, B>) {
   return createRoute({
     ...baseRoute(spec),
@@ -53,7 +54,7 @@ export function rawEndpoint<
   const M extends Method,
   const P extends string,
   R extends object,
-  const S extends number,
+  const S extends number = 200,
 >(spec: Endpoint<M, P, R, S>) {
   return createRoute({
     ...baseRoute(spec),
@@ -62,7 +63,7 @@ export function rawEndpoint<
 }
 
 function baseRoute<M extends Method, P extends string, R extends object>(route: Endpoint<M, P, R>) {
-  const { description, method, operationId, path, request, summary, tag } = route;
+  const { description, method, operationId, path, request = {} as R, summary, tag } = route;
   const spec = description === undefined ? {} : { description };
   const needs = requiredScope(method.toUpperCase(), path);
   return {
@@ -79,18 +80,8 @@ function baseRoute<M extends Method, P extends string, R extends object>(route: 
 
 /** Returns the OpenAPI `operationId`, such as `putSessionsNames`. Client generators use it as the function name. */
 function operationIdOf(method: string, path: string): string {
-  const segments = path
-    .split("/")
-    .filter((segment) => segment !== "" && segment !== "v1" && !segment.startsWith("{"));
-  const isOne = path.endsWith("}") ? "One" : "";
-  return (
-    method +
-    segments
-      .flatMap((segment) => segment.split("-"))
-      .map(capitalize)
-      .join("") +
-    isOne
-  );
+  const words = path.split(/[/-]/).filter((word) => word !== "v1" && !word.startsWith("{"));
+  return method + words.map(capitalize).join("") + (path.endsWith("}") ? "One" : "");
 }
 
 function capitalize(word: string): string {
@@ -98,7 +89,7 @@ function capitalize(word: string): string {
 }
 
 function responsesOf(spec: Endpoint<Method, string, object>): unknown {
-  const { body, media = "application/json", otherMedia, otherStatuses, returns, status } = spec;
+  const { body, media = "application/json", otherMedia, otherStatuses, returns, status = 200 } = spec;
   return {
     [status]: { description: returns, content: { [media]: { schema: body }, ...otherMedia } },
     ...otherStatuses,

@@ -1,6 +1,6 @@
-import { type OpenAPIHono, z } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
 import type { Registry } from "prom-client";
-import type { ServiceEnv, ServiceParts } from "../context.ts";
+import type { App, ServiceParts } from "../context.ts";
 import { rawEndpoint } from "./endpoint.ts";
 
 const check = z.object({ name: z.string(), ok: z.boolean(), detail: z.string() });
@@ -11,8 +11,6 @@ const livez = rawEndpoint({
   path: "/livez",
   tag: "health",
   summary: "Whether the server responds",
-  request: {},
-  status: 200,
   returns: "It responds",
   body: z.object({ ok: z.literal(true) }),
 });
@@ -22,8 +20,6 @@ const readyz = rawEndpoint({
   path: "/readyz",
   tag: "health",
   summary: "Whether the node is ready for work",
-  request: {},
-  status: 200,
   returns: "It is ready",
   body: health,
   otherStatuses: {
@@ -39,19 +35,13 @@ const metrics = rawEndpoint({
   path: "/metrics",
   tag: "health",
   summary: "Metrics for Prometheus",
-  request: {},
-  status: 200,
   returns: "Metrics in the text format of Prometheus",
   media: "text/plain",
   body: z.string(),
 });
 
 /** Adds `/livez` and `/readyz`, which need no token, and `/metrics`, which needs read permission. */
-export function addHealthRoutes(
-  app: OpenAPIHono<ServiceEnv>,
-  { readiness }: ServiceParts,
-  registry: Registry,
-): void {
+export function addHealthRoutes(app: App, { readiness }: ServiceParts, registry: Registry): void {
   app.openapi(livez, (c) => c.json({ ok: true }));
   app.openapi(readyz, async (c) => {
     const status = await readiness.status();

@@ -1,11 +1,11 @@
-import { type OpenAPIHono, z } from "@hono/zod-openapi";
-import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { z } from "@hono/zod-openapi";
+import type { App, ServiceParts } from "../context.ts";
 import { MAX_WAIT_MS } from "../limits.ts";
-import { list, strings } from "../reports.ts";
+import { integerParameter, list, strings } from "../schemas.ts";
 import { endpoint } from "./endpoint.ts";
 
 const integer = (min: number, max: number, description: string) =>
-  z.coerce.number().int().min(min).max(max).optional().openapi({ type: "integer", description });
+  integerParameter(min, max).optional().openapi({ description });
 const number = z.number();
 const optionalText = z.string().optional();
 const inspected = {
@@ -35,7 +35,6 @@ const inspect = endpoint({
       timeoutMs: integer(1, MAX_WAIT_MS, "How long to wait after the window. Default: `limits.callMs`"),
     }),
   },
-  status: 200,
   returns: "The top rows of the nodes that answered, the largest first",
   body: z.object({
     nodes: list("The nodes asked", { id: z.string(), status: z.enum(["ok", "unsupported", "unanswered"]) }),
@@ -61,8 +60,9 @@ const inspect = endpoint({
   }),
 });
 
-export function addInspectRoute(app: OpenAPIHono<ServiceEnv>, { operations }: ServiceParts): void {
-  app.openapi(inspect, async (c) =>
-    c.json(await operations.inspect({ ...c.req.valid("query"), signal: c.req.raw.signal }), 200),
-  );
+export function addInspectRoute(app: App, { node, operations }: ServiceParts): void {
+  app.openapi(inspect, async (c) => {
+    const options = { ...c.req.valid("query"), signal: c.req.raw.signal };
+    return c.json(await operations.withWaitLimit(() => node.inspect(options)), 200);
+  });
 }

@@ -1,5 +1,4 @@
-import type { OpenAPIHono } from "@hono/zod-openapi";
-import type { ServiceEnv } from "../context.ts";
+import type { App } from "../context.ts";
 import { PAGE_FILES } from "../files.ts";
 
 const MEDIA_TYPES: Readonly<Record<string, string>> = {
@@ -14,7 +13,7 @@ const CONTENT_SECURITY_POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /** Serves the live page's static files. */
-export function addPage(app: OpenAPIHono<ServiceEnv>): void {
+export function addPage(app: App): void {
   for (const [name, text] of PAGE_FILES) {
     app.get(name === "index.html" ? "/" : `/${name}`, (c) =>
       c.body(text, 200, {

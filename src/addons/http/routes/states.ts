@@ -1,11 +1,11 @@
 import type { ServerResponse } from "node:http";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { type OpenAPIHono, z } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { EMPTY_INPUT, isEmptyImport, keyOfInput } from "../../../api/inside.ts";
 import { quote } from "../../../kernel/errors/quote.ts";
 import { ServiceError } from "../../web/problem.ts";
-import type { ServiceEnv, ServiceParts } from "../context.ts";
+import type { App, ServiceEnv, ServiceParts } from "../context.ts";
 import { cutConnection, markEndedByClose } from "../cut-connection.ts";
 import * as schemas from "../schemas.ts";
 import { endpoint, rawEndpoint } from "./endpoint.ts";
@@ -31,7 +31,6 @@ const listStates = rawEndpoint({
   tag: "states",
   summary: "List the keys that have a state",
   request: { params: ofType, query: schemas.pageQuery.omit({ scope: true }) },
-  status: 200,
   returns: "A page, in no particular order. It may be short or empty although it has `next`",
   body: z.object({
     keys: z.array(schemas.keySchema),
@@ -46,7 +45,6 @@ const showState = rawEndpoint({
   tag: "states",
   summary: "Show the saved state of an object, without starting it",
   request: { params: ofKey },
-  status: 200,
   returns: "The line of an export",
   body: z.object({
     key: schemas.keySchema,
@@ -64,7 +62,6 @@ const deleteState = endpoint({
   tag: "states",
   summary: "Delete the state and alarm of an object",
   request: { params: ofKey },
-  status: 200,
   returns: "Whether the object had a state",
   body: z.object({ deleted: z.boolean() }),
 });
@@ -75,7 +72,6 @@ const exportStates = rawEndpoint({
   tag: "states",
   summary: "Export all states of a type",
   request: { params: ofType, query: schemas.pageQuery.pick({ prefix: true }) },
-  status: 200,
   returns:
     "JSON Lines. If the export fails after the first line, the connection is cut in the middle of a line",
   body: z.string(),
@@ -96,7 +92,6 @@ const importStates = endpoint({
     }),
     body: { required: true, content: { [JSON_LINES]: { schema: z.string() } } },
   },
-  status: 200,
   returns: "How many states were saved, were there already, and were left alone for lack of `overwrite`",
   body: z.object({
     imported: z.number(),
@@ -112,7 +107,7 @@ export function isStateImport({ method, path }: { readonly method: string; reado
 }
 
 /** Adds the routes of `node.states()`. `requiredScope` reserves them for admins. */
-export function addStateRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+export function addStateRoutes(app: App, parts: ServiceParts): void {
   const { node } = parts;
   app.openapi(listStates, async (c) => {
     const { after, limit, prefix } = c.req.valid("query");

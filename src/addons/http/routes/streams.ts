@@ -1,9 +1,9 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { type OpenAPIHono, z } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
 import type { Context } from "hono";
 import { LimitExceededError } from "../../../kernel/errors/errors.ts";
 import { ServiceError } from "../../web/problem.ts";
-import type { ServiceEnv, ServiceParts } from "../context.ts";
+import type { App, ServiceEnv, ServiceParts } from "../context.ts";
 import { CombinedStream } from "../feeds/combined-stream.ts";
 import { SseStream, sseEvent } from "../feeds/event-stream.ts";
 import type { TableFeed } from "../feeds/feed.ts";
@@ -34,7 +34,6 @@ const events = rawEndpoint({
   description:
     "With `Accept: text/event-stream`, this is a stream. It keeps the session alive, and ends after `streamMs`. Resume it with `Last-Event-ID`. Otherwise, this is a long poll for the events after `after`. The server discards the events up to that id. A session has one stream at a time: a new one ends the last with the event `replaced`. Resuming from that event is answered with 204, and browsers then stop. Ids are consecutive. If one is missing, its event was dropped before it was read.",
   request: { params: z.object({ session: z.string() }), query: schemas.eventsQuery },
-  status: 200,
   returns:
     "Events of the kinds `message`, `call`, `down`, `nameClash`, `nameTakenOver`, `nameFreed`, `leaseLost`, `draining`, `ended`",
   body: schemas.eventsPage,
@@ -50,7 +49,6 @@ const watch = rawEndpoint({
   description:
     "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
-  status: 200,
   returns: "A stream",
   media: SSE,
   body: z.string(),
@@ -64,17 +62,15 @@ const watchAll = rawEndpoint({
   description:
     "The first event is `hello`, with the node whose tables these are. Then come the events of `/v1/watch/{kind}` for each table, as `{ table, data }`. The timeline starts with its latest entries. `Last-Event-ID` resumes all tables.",
   request: { query: schemas.scopeQuery },
-  status: 200,
   returns: "A stream",
   media: SSE,
   body: z.string(),
 });
 
 /** Adds the streaming and long-polling routes. */
-export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+export function addStreamRoutes(app: App, parts: ServiceParts): void {
   app.openapi(events, (c): Promise<Response> => {
-    const session = parts.sessions.get(c.req.valid("param").session);
-    session.touch();
+    const session = parts.sessions.touch(c.req.valid("param").session);
     const { after, waitMs } = c.req.valid("query");
     const lastId = lastEventId(c) ?? after;
     if (isHead(c)) return Promise.resolve(c.body(null, 200));
@@ -121,7 +117,7 @@ export function addStreamRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServicePart
     const { key, prefix, scope } = c.req.valid("query");
     if (kind === "strict-names") {
       // If the listing fails because the node has stopped, `feed` below reports that.
-      await Promise.allSettled([parts.tableFeeds.scope(scope)?.strictLister?.refresh()]);
+      await Promise.allSettled([parts.tableFeeds.scopes.get(scope)?.strictLister?.refresh()]);
       if (c.env.outgoing.destroyed) return RESPONSE_ALREADY_SENT;
     }
     const feed = parts.tableFeeds.feed(kind, scope) ?? noSuchScope(scope);
@@ -207,7 +203,7 @@ function streamEvents(
   });
   const pump = (): void => {
     if (!stream.isWritable) return;
-    const taken = session.takeAfter(sentId);
+    const taken = session.inbox.takeAfter(sentId);
     sentId = taken.at(-1)?.id ?? sentId;
     if (taken.length > 0) stream.write(taken.map(asSse).join(""));
   };
@@ -253,7 +249,7 @@ async function poll(
     });
   }
   releaseKeepAlive();
-  const events = session.takeAfter(from);
+  const events = session.inbox.takeAfter(from);
   const next = session.inbox.lastId;
   return c.body(`{"events":[${events.map(({ text }) => text).join(",")}],"next":${next}}`, 200, {
     "content-type": "application/json",

@@ -1,7 +1,5 @@
 import type { z } from "@hono/zod-openapi";
 import {
-  callsOfType,
-  familiesOf,
   instancesOf,
   keyOf,
   nameOfKey,
@@ -10,13 +8,11 @@ import {
   openApplicationOverview,
   type ServiceView,
   servicesOf,
-  singletonsOf,
 } from "../../../api/inside.ts";
 import {
   type Address,
   type ClusterNode,
   createPubSub,
-  type InspectOptions,
   type MonitorTarget,
   type ObjectAddress,
   type Scope,
@@ -31,7 +27,6 @@ import {
 import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
 import { FOLLOWS_ROUTING } from "../../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
-import type { Clock } from "../../../kernel/time/clock.ts";
 import {
   checkPubSubName,
   checkTopic,
@@ -41,11 +36,9 @@ import {
 import { looseFields } from "../../../kernel/validation/unknown-fields.ts";
 import { toJson } from "../../web/json.ts";
 import { ServiceError } from "../../web/problem.ts";
+import type { ServiceBase } from "../base.ts";
 import { holderJson, registrationJson } from "../feeds/tables.ts";
-import type { ServiceLimits } from "../limits.ts";
-import { loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
-import type { Internals } from "./internals.ts";
 import type { HttpSession } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
@@ -55,27 +48,17 @@ const CACHE_MS = 1_000;
 /** The fields of the error for a call that was refused before it was sent. */
 const NOT_BEGUN = { outcome: "none" } as const;
 
-interface OperationsOptions {
-  readonly node: ClusterNode;
-  readonly clock: Clock;
-  /** The scopes that clients may use. */
-  readonly scopes: ReadonlyMap<string, Scope>;
-  readonly sessions: Sessions;
-  readonly limits: ServiceLimits;
-  readonly internals: Internals;
-}
-
 type Send = z.output<typeof schemas.send>;
 type Call = z.output<typeof schemas.call>;
 type Publish = z.output<typeof schemas.publish>;
 type Register = z.output<typeof schemas.register>;
 type RegisterStrict = z.output<typeof schemas.registerStrict>;
-type Reply = z.output<typeof schemas.reply>;
 type Target = z.output<typeof schemas.monitorTarget>;
 
 /** The operations that clients can perform over both HTTP and WebSockets. Throws the library's errors and `ServiceError`. */
 export class Operations {
-  readonly #options: OperationsOptions;
+  readonly #base: ServiceBase;
+  readonly #sessions: Sessions;
   #waits = 0;
   /** Lists the object types. */
   readonly objectTypes: () => Promise<readonly ObjectTypeView[]> = this.#cached(objectTypesOf);
@@ -84,9 +67,10 @@ export class Operations {
   /** Sums the traffic of services, objects and clients. */
   readonly application: ReturnType<typeof openApplicationOverview>;
 
-  constructor(options: OperationsOptions) {
-    this.#options = options;
-    this.application = this.#cached(openApplicationOverview(options.node, options.clock));
+  constructor(base: ServiceBase, sessions: Sessions) {
+    this.#base = base;
+    this.#sessions = sessions;
+    this.application = this.#cached(openApplicationOverview(base.node, base.clock));
   }
 
   /** Number of requests that are waiting for the cluster. */
@@ -95,7 +79,7 @@ export class Operations {
   }
 
   scope(scope = "default"): Scope {
-    const known = this.#options.scopes.get(scope);
+    const known = this.#base.scopes.get(scope);
     if (known === undefined)
       throw new ServiceError(
         "NO_SUCH_SCOPE",
@@ -108,7 +92,7 @@ export class Operations {
     const { names } = this.#usableScope(scope);
     const { meta, takeOver, timeoutMs } = options;
     const register = takeOver === true ? names.reregister.bind(names) : names.register.bind(names);
-    const registration = await this.#withWaitLimit(() =>
+    const registration = await this.withWaitLimit(() =>
       session.withSlot(() => register(name, session.process, { meta, timeoutMs, signal })),
     );
     return registrationJson(registration);
@@ -119,7 +103,7 @@ export class Operations {
     const undo = session.expectRelease(scope, name);
     let isFreed = false;
     try {
-      isFreed = await this.#withWaitLimit(() => names.unregister(name, { pid: session.pid }));
+      isFreed = await this.withWaitLimit(() => names.unregister(name, { pid: session.pid }));
     } finally {
       if (!isFreed) undo();
     }
@@ -129,7 +113,7 @@ export class Operations {
   /** Unregisters a name. With `pid`, the holder's node compares it and frees the name in one step. */
   async evict(scope: string, name: string, pid: string | undefined): Promise<void> {
     const { names } = this.#usableScope(scope);
-    if (await this.#withWaitLimit(() => names.unregister(name, { pid: pid as Pid | undefined }))) return;
+    if (await this.withWaitLimit(() => names.unregister(name, { pid: pid as Pid | undefined }))) return;
     const holder = names.whereis(name)?.pid;
     if (pid === undefined || holder === undefined || holder === pid) throw new NoSuchNameError(name);
     throw new NameTakenError(name, holder, "The holder has changed. Check the new one before you evict it.");
@@ -144,7 +128,7 @@ export class Operations {
   ) {
     const { strictNames } = this.#usableScope(scope);
     const { meta, timeoutMs, wait } = options;
-    const lease = await this.#withWaitLimit(() =>
+    const lease = await this.withWaitLimit(() =>
       session.withSlot(() =>
         strictNames.register(name, session.process, { meta, timeoutMs, wait, signal, onLost: "notify" }),
       ),
@@ -171,14 +155,14 @@ export class Operations {
 
   async lookupStrict(scope: string, name: string, timeoutMs?: number) {
     const { strictNames } = this.scope(scope);
-    const holder = await this.#withWaitLimit(() => strictNames.lookup(name, { timeoutMs }));
+    const holder = await this.withWaitLimit(() => strictNames.lookup(name, { timeoutMs }));
     if (holder === undefined) throw new NoSuchNameError(name);
     return holderJson(name, holder);
   }
 
   join(session: HttpSession, scope: string, group: string, meta: unknown): void {
     const groups = this.#groupsFor(scope, group);
-    this.#options.internals.checkMeta(scope, group, meta);
+    this.#base.internals.checkMeta(scope, group, meta);
     // Make joining idempotent, so that a client that retries a join does not have to leave twice.
     if (groups.count(group) > 0 && groups.groupsOf(session.process).includes(group)) {
       groups.update(group, session.process, () => meta);
@@ -198,7 +182,7 @@ export class Operations {
 
   /** Returns the number of nodes with subscribers, or null with `routing: "bus"`, where only NATS knows them. */
   async publishToTopic(name: string, topic: string, message: unknown): Promise<number | null> {
-    const { node } = this.#options;
+    const { node } = this.#base;
     const prefix = subscriberGroupPrefix(checkPubSubName(name));
     const subscribers = prefix + checkTopic(topic);
     const groups = this.#groupsFor("default", subscribers);
@@ -209,7 +193,7 @@ export class Operations {
     const options = { name, routing: "bus", [FOLLOWS_ROUTING]: true } as const;
     const pubsub = createPubSub(node, options);
     // This rejects if NATS refuses the connection or the subjects of topics. The readiness probe then fails too.
-    if (!onBus.some((member) => member.node === node.id)) await this.#withWaitLimit(() => node.settled());
+    if (!onBus.some((member) => member.node === node.id)) await this.withWaitLimit(() => node.settled());
     pubsub.broadcast(topic, message);
     // This node keeps its routing if a deploy changes that of the others to "table".
     const usesTable = (group: string): boolean =>
@@ -220,49 +204,21 @@ export class Operations {
   }
 
   send({ from, message, to }: Send): void {
-    this.#options.node.send(this.#address(to, message), message, this.#from(from));
+    this.#base.node.send(this.#address(to, message), message, this.#from(from));
   }
 
   async call({ from, message, timeoutMs, to }: Call, signal?: AbortSignal): Promise<unknown> {
-    const { node } = this.#options;
-    const answer = await this.#withWaitLimit(
+    const { node } = this.#base;
+    const answer = await this.withWaitLimit(
       () => node.call(this.#address(to, message), message, { timeoutMs, signal, ...this.#from(from) }),
       NOT_BEGUN,
     );
     return toJson(answer);
   }
 
-  async callsOfType(type: string) {
-    const calls = await this.#withWaitLimit(() => callsOfType(this.#options.node, type));
-    if (calls !== undefined) return calls;
-    throw new ServiceError("NOT_FOUND", `No node hosts objects of type ${JSON.stringify(type)}.`);
-  }
-
-  async service(name: string): Promise<ServiceView> {
-    const [view] = await this.#withWaitLimit(() => servicesOf(this.#options.node, name));
-    if (view !== undefined) return view;
-    throw new ServiceError("NOT_FOUND", `No node serves ${JSON.stringify(name)}.`);
-  }
-
-  inspect(options: InspectOptions) {
-    return this.#withWaitLimit(() => this.#options.node.inspect(options));
-  }
-
-  loadOfNode(target: string) {
-    return this.#withWaitLimit(() => loadOfNode(this.#options.node, target));
-  }
-
-  singletons() {
-    return { items: singletonsOf(this.#options.node), families: familiesOf(this.#options.node) };
-  }
-
-  reply(session: HttpSession, reply: Reply): void {
-    session.answer(reply.call, "error" in reply ? { error: reply.error } : { result: reply.result });
-  }
-
   monitor(session: HttpSession, target: Target): string {
     session.reserveSlot();
-    const monitor = this.#options.node.monitor(this.#target(target));
+    const monitor = this.#base.node.monitor(this.#target(target));
     const id = session.nextMonitorId();
     session.monitors.set(id, monitor);
     void monitor.down.then(({ node, pid, reason }) => {
@@ -284,9 +240,9 @@ export class Operations {
   }
 
   sessionView(session: HttpSession) {
-    const { node } = this.#options;
+    const { node } = this.#base;
     const { expiresInMs, leases, pid, process, ttlMs } = session;
-    const scopes = [...this.#options.scopes.values()];
+    const scopes = [...this.#base.scopes.values()];
     return {
       session: session.id,
       pid,
@@ -300,19 +256,32 @@ export class Operations {
     };
   }
 
+  /** @param refusal extra fields of the error if the limit is reached */
+  async withWaitLimit<T>(ask: () => Promise<T>, refusal: object = {}): Promise<T> {
+    const { waits } = this.#base.limits;
+    if (this.#waits >= waits)
+      throw Object.assign(
+        new LimitExceededError("waits", waits, "Too many requests are waiting for the cluster"),
+        refusal,
+      );
+    this.#waits += 1;
+    try {
+      return await ask();
+    } finally {
+      this.#waits -= 1;
+    }
+  }
+
   readGauges(gauges: Gauges): void {
     gauges.releases({ waits: this.#waits });
   }
 
   #from(session: string | undefined) {
-    if (session === undefined) return {};
-    const sender = this.#options.sessions.get(session);
-    sender.touch();
-    return { from: sender.process };
+    return session === undefined ? {} : { from: this.#sessions.touch(session).process };
   }
 
   #address(to: Send["to"], message: unknown): Address | ObjectAddress | ServiceAddress {
-    const { internals } = this.#options;
+    const { internals } = this.#base;
     if ("pid" in to) {
       internals.checkPid(to.pid);
       return to.pid as Pid;
@@ -326,7 +295,7 @@ export class Operations {
   /** The node refuses streams too, but it only logs that for a one-way message. */
   #refuseStream(service: string, method: unknown): void {
     if (typeof method !== "string") return;
-    const instances = instancesOf(this.#options.node, service);
+    const instances = instancesOf(this.#base.node, service);
     if (instances.some(({ calls, reads }) => calls.includes(method) || reads.includes(method))) return;
     if (!instances.some(({ streams }) => streams.includes(method))) return;
     const detail = `${service}.${method}() is a stream. The HTTP API reaches only calls and reads.`;
@@ -340,10 +309,10 @@ export class Operations {
   #cached<T>(list: (node: ClusterNode) => Promise<T>): () => Promise<T> {
     let last: { readonly seen: Promise<T>; readonly atMs: number } | undefined;
     return () => {
-      const { clock, node } = this.#options;
+      const { clock, node } = this.#base;
       const { monotonicMs } = clock.now();
       if (last === undefined || monotonicMs - last.atMs > CACHE_MS)
-        last = { seen: this.#withWaitLimit(() => list(node)), atMs: monotonicMs };
+        last = { seen: this.withWaitLimit(() => list(node)), atMs: monotonicMs };
       return last.seen;
     };
   }
@@ -351,14 +320,14 @@ export class Operations {
   /** Returns a scope in which the client is about to register or call a name. */
   #usableScope(name: string | undefined): Scope {
     const scope = this.scope(name);
-    this.#options.internals.checkScope(scope.scope);
+    this.#base.internals.checkScope(scope.scope);
     return scope;
   }
 
   /** Returns the groups of a scope in which the client is about to join a group or publish to it. */
   #groupsFor(name: string, group: string): Scope["groups"] {
     const { groups, scope } = this.scope(name);
-    this.#options.internals.checkGroup(scope, group);
+    this.#base.internals.checkGroup(scope, group);
     return groups;
   }
 
@@ -368,22 +337,6 @@ export class Operations {
     if ("object" in target) return target;
     this.scope(target.scope);
     return target;
-  }
-
-  /** @param refusal extra fields of the error if the limit is reached */
-  async #withWaitLimit<T>(ask: () => Promise<T>, refusal: object = {}): Promise<T> {
-    const { waits } = this.#options.limits;
-    if (this.#waits >= waits)
-      throw Object.assign(
-        new LimitExceededError("waits", waits, "Too many requests are waiting for the cluster"),
-        refusal,
-      );
-    this.#waits += 1;
-    try {
-      return await ask();
-    } finally {
-      this.#waits -= 1;
-    }
   }
 }
 

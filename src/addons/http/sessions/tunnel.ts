@@ -1,14 +1,19 @@
 import { Duplex } from "node:stream";
+import { z } from "zod";
 import { LimitExceededError } from "../../../kernel/errors/errors.ts";
 import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 
+const line = z.string().max(64);
+
 /** The messages that the two ends of a tunnel exchange. */
-export type TunnelMessage =
-  /** If the receiver has reached its tunnel limit, it replies with that limit. */
-  | { readonly kind: "open"; readonly line: string; readonly client: string }
-  | { readonly kind: "data"; readonly line: string; readonly bytes: Uint8Array }
-  | { readonly kind: "end"; readonly line: string }
-  | { readonly kind: "close"; readonly line: string };
+export const tunnelMessage = z.discriminatedUnion("kind", [
+  // If the receiver has reached its tunnel limit, it replies with that limit.
+  z.object({ kind: z.literal("open"), line, client: z.string().max(64) }),
+  z.object({ kind: z.literal("data"), line, bytes: z.instanceof(Uint8Array<ArrayBufferLike>) }),
+  z.object({ kind: z.literal("end"), line }),
+  z.object({ kind: z.literal("close"), line }),
+]);
+type TunnelMessage = z.output<typeof tunnelMessage>;
 
 interface TunnelOptions {
   readonly id: string;

@@ -19,8 +19,7 @@ describe("recently lost nodes", () => {
       has: (id: string) => up.has(id),
       hasName: (name: string) => [...up.values()].includes(name),
     };
-    table = new LostNodesTable((run) => turn.push(run), nodes);
-    table.setFeed({ append: (change) => received.push(change) });
+    table = new LostNodesTable((run) => turn.push(run), nodes, { append: (change) => received.push(change) });
   });
 
   const down = (id = "perth@1", name = "perth", at = NOON) => {

@@ -53,7 +53,7 @@ describe("table feeds of a stopping node", () => {
     const ignore = () => {};
     watching = new TableFeeds({
       node: { watchNodes: () => watches.nodes } as unknown as ClusterNode,
-      scopes: [scope as unknown as Scope],
+      scopes: new Map([["default", scope as unknown as Scope]]),
       clock,
       random: new SeededRandom("watching"),
       limits: DEFAULT_LIMITS,

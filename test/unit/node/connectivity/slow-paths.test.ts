@@ -77,7 +77,8 @@ test.each([250, 1_000, 1_250])(
       await flushed();
     }
     const self = node.spawn(() => "yes");
-    const readiness = await shells.until(Readiness.create(distant, shells.clock, false, "probe", self));
+    const base = { node: distant, clock: shells.clock, hasLeaseServers: false };
+    const readiness = await shells.until(Readiness.create(base, "probe", self));
     expect((await shells.until(readiness.status())).ready).toBe(true);
     roundTripMs = 60_000;
     await shells.run(1_000);

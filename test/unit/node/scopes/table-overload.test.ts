@@ -110,7 +110,7 @@ describe("registry memory limit", () => {
     const watching = new TableFeeds({
       ...{
         node: a,
-        scopes: [await shells.until(a.scope("default"))],
+        scopes: new Map([["default", await shells.until(a.scope("default"))]]),
         clock: shells.clock,
         random: new SeededRandom("rows"),
         limits: DEFAULT_LIMITS,

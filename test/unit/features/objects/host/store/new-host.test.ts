@@ -39,9 +39,7 @@ async function setUp(fault: keyof typeof FAULTS = "refuses") {
   const readinessOf = (node: ClusterNode) =>
     shells.until(
       Readiness.create(
-        node,
-        shells.clock,
-        false,
+        { node, clock: shells.clock, hasLeaseServers: false },
         "probe",
         node.spawn(() => true),
       ),

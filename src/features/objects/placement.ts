@@ -1,13 +1,12 @@
 import type { Pid } from "../../kernel/ids.ts";
 import { type Deferred, deferred } from "../../runtime/waiting/waits.ts";
 import type { HostView } from "./cluster.ts";
-import { type HostMeta, hasInTransit, hostMetaOf } from "./host-meta.ts";
 import { assign, hasBit, SHARDS } from "./shards.ts";
 
 /** This node's view of the shards of one type: which host owns each shard, and which host should. */
 export class Placement {
   readonly #type: string;
-  #hosts: readonly { readonly host: HostView; readonly meta: HostMeta }[] = [];
+  #hosts: readonly HostView[] = [];
   /** The owners that were looked up since the last update. */
   readonly #owners: (HostView | undefined)[] = new Array(SHARDS);
   /** A fingerprint of the eligible hosts, and the shard assignment computed from them. */
@@ -24,25 +23,21 @@ export class Placement {
     this.#nextUpdate?.resolve();
     this.#nextUpdate = undefined;
     this.#owners.fill(undefined);
-    this.#hosts = hosts.flatMap((host) => {
-      const meta = hostMetaOf(host);
-      return meta === undefined ? [] : { host, meta };
-    });
-    const eligible = this.#hosts
-      .filter(({ meta }) => meta.isAble)
-      .map(({ host, meta }) => ({ host, deployment: meta.deployment, name: host.name }));
+    this.#hosts = hosts;
+    const eligible = hosts.filter(({ meta }) => meta.isAble);
     const candidates = eligible
-      .map(({ deployment, host }) => `${deployment} ${host.pid}`)
+      .map(({ meta, pid }) => `${meta.deployment} ${pid}`)
       .sort()
       .join("\n");
     if (candidates === this.#candidates) return false;
     this.#candidates = candidates;
-    this.#assigned = assign(this.#type, eligible).map((index) => eligible[index]?.host);
+    const named = eligible.map(({ meta, name }) => ({ name, deployment: meta.deployment }));
+    this.#assigned = assign(this.#type, named).map((index) => eligible[index]);
     return true;
   }
 
   isHost(pid: Pid): boolean {
-    return this.#hosts.some(({ host }) => host.pid === pid);
+    return this.#hosts.some((host) => host.pid === pid);
   }
 
   /** Returns the host that should own the shard. */
@@ -58,17 +53,19 @@ export class Placement {
 
   /** Returns a host other than `owner` that advertises the shard. */
   otherOwnerOf(shard: number, owner: Pid): Pid | undefined {
-    return this.#hosts.find(({ host, meta }) => host.pid !== owner && hasBit(meta.shards, shard))?.host.pid;
+    return this.#hosts.find(({ meta, pid }) => pid !== owner && hasBit(meta.shards, shard))?.pid;
   }
 
   /** If a host other than `owner` has states of the shard in transit, returns a promise for the next update. */
   transitWait(shard: number, owner: Pid): Promise<void> | undefined {
-    if (!this.#hosts.some(({ host }) => host.pid !== owner && hasInTransit(host, shard))) return undefined;
+    const hasStates = ({ meta, pid }: HostView): boolean =>
+      pid !== owner && meta.inTransit instanceof Uint8Array && hasBit(meta.inTransit, shard);
+    if (!this.#hosts.some(hasStates)) return undefined;
     this.#nextUpdate ??= deferred();
     return this.#nextUpdate.promise;
   }
 
   #findOwner(shard: number): HostView | undefined {
-    return this.#hosts.findLast(({ meta }) => hasBit(meta.shards, shard))?.host ?? this.#assigned[shard];
+    return this.#hosts.findLast(({ meta }) => hasBit(meta.shards, shard)) ?? this.#assigned[shard];
   }
 }

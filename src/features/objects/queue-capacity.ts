@@ -6,14 +6,14 @@ export function hasRoom<T>(
   queue: T[],
   limit: number,
   isAwaited: (item: T) => boolean,
-  onDropped: (item: T) => void,
+  onDropped?: (item: T) => void,
 ): boolean {
   const [first] = queue;
   if (queue.length < limit || first === undefined) return true;
   if (isAwaited(first)) return false;
   for (const item of queue.splice(0)) {
     if (isAwaited(item)) queue.push(item);
-    else onDropped(item);
+    else onDropped?.(item);
   }
   return queue.length < limit;
 }

@@ -120,6 +120,10 @@ export function assign(type: string, candidates: readonly Candidate[]): readonly
   });
 }
 
+export function shardsWhere(matches: (shard: number) => boolean): number[] {
+  return [...Array(SHARDS).keys()].filter(matches);
+}
+
 /** Encodes a set of shards as the bitmap that a host advertises. */
 export function bitsOf(shards: Iterable<number>): Uint8Array {
   const bits = new Uint8Array(SHARDS / 8);

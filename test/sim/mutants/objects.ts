@@ -148,8 +148,8 @@ export const OBJECTS: readonly Mutant[] = [
     [INVARIANT_ZERO_DOWNTIME_RESTART],
     600,
     "host/shards/ownership.ts",
-    "    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
-    "    void this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
+    "    await this.#options.close(shard, why, isVoluntary, winner);",
+    "    void this.#options.close(shard, why, isVoluntary, winner);",
   ),
   defineMutant(
     "received states that were never used are left out of the next handover",
@@ -172,7 +172,7 @@ export const OBJECTS: readonly Mutant[] = [
     [INVARIANT_NO_CALLS_ON_STALE_OWNER],
     3_800,
     "host/activation/activation.ts",
-    "if (this.#ending !== undefined || !this.#host.owns(this)) {",
+    "if (this.#ending !== undefined || !this.#host.ownership.owns(this.id.shard)) {",
     "if (this.#ending !== undefined) {",
   ),
   defineMutant(

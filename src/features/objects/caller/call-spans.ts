@@ -3,23 +3,16 @@ import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry/telemetry.ts";
 import type { Span, Tracer } from "../../../runtime/telemetry/tracer.ts";
 import { textOfKey } from "../shards.ts";
-import type { Key } from "../store.ts";
 import type { AnyObjectType } from "../types.ts";
 import { defines } from "./handle.ts";
+import type { CallSettings } from "./object-call.ts";
 
 /** How many types are remembered, and how many methods of each. */
 const MAX_TYPES = 1_000;
 const MAX_METHODS = 1_000;
 
 type Definition = AnyObjectType["definition"];
-
-interface TracedCall {
-  readonly type: string;
-  readonly key: Key;
-  readonly method: string;
-  /** The definition that the caller's handle was made from. */
-  readonly definition?: Definition | undefined;
-}
+type TracedCall = Pick<CallSettings, "definition" | "key" | "method" | "type">;
 
 export interface CallSpan {
   readonly span: Span;

@@ -23,13 +23,9 @@ export class UnhostedTypes {
 
   add(type: string): void {
     this.#missedAtMs.delete(type);
-    this.#missedAtMs.set(type, this.#nowMs);
+    this.#missedAtMs.set(type, monotonicNow(this.#cluster.core.clock));
     evictOldest(this.#missedAtMs, MAX_TYPES);
     this.#scheduleRefresh();
-  }
-
-  get #nowMs(): number {
-    return monotonicNow(this.#cluster.core.clock);
   }
 
   #scheduleRefresh(): void {
@@ -42,7 +38,7 @@ export class UnhostedTypes {
   }
 
   #refresh(): void {
-    const oldestMs = this.#nowMs - RETENTION_MS;
+    const oldestMs = monotonicNow(this.#cluster.core.clock) - RETENTION_MS;
     for (const [type, atMs] of this.#missedAtMs) if (atMs < oldestMs) this.#missedAtMs.delete(type);
     try {
       this.#publish([...this.#missedAtMs.keys()].sort());

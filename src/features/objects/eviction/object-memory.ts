@@ -3,7 +3,7 @@ import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
 import type { Cancel, Clock } from "../../../kernel/time/clock.ts";
 import type { ObjectCounts } from "../counts.ts";
 import { FULL, type HostReply } from "../messages.ts";
-import { type LruEntry, LruList } from "./lru-list.ts";
+import { type Evictable, LruList } from "./lru-list.ts";
 import { StopWindow } from "./stop-window.ts";
 import { ViewedObjects } from "./viewed-objects.ts";
 import { type ObjectStart, WaitingStarts } from "./waiting-starts.ts";
@@ -42,17 +42,6 @@ const EVICTIONS_PER_PASS = 128;
 /** While objects have to be evicted or starts are waiting, a pass comes at least this often. */
 const RETRY_MS = 50;
 
-/** An object with a store, or one that was only viewed. */
-export interface Evictable extends LruEntry<Evictable> {
-  /** True if the object's process holds a name or is in a group. It loses those when it stops, and nothing starts it again. */
-  readonly hasEntries: boolean;
-  readonly hasOnStop: boolean;
-  /** On the monotonic clock. */
-  readonly usedAtMs: number;
-  /** Starts to stop the object if it is idle. @returns true if the object is stopping */
-  evict(): boolean;
-}
-
 /** Counts the memory of all objects of a node against `limits.objectBytes`, and makes room by evicting idle ones. */
 export class ObjectMemory {
   readonly #budget: ByteBudget;
@@ -69,13 +58,13 @@ export class ObjectMemory {
   readonly viewed: ViewedObjects;
   readonly starts: WaitingStarts;
   readonly #window: StopWindow;
-  readonly #recent = new LruList<Evictable>();
+  readonly #recent = new LruList();
   /** Objects that were due for eviction while the window had no room for their `onStop`. They go first when it has. */
-  readonly #deferred = new LruList<Evictable>();
+  readonly #deferred = new LruList();
   /** Running objects that started with a loan. */
   readonly #borrowers = new Set<Evictable>();
   /** Objects that were due for eviction, but have names or groups. They go last. */
-  readonly #spared = new LruList<Evictable>();
+  readonly #spared = new LruList();
   /** The threshold that an admission has passed, relying on the eviction of viewed objects without a store. */
   #overdrawn: "storelessStart" | "storelessGrowth" | undefined;
   #isReserveOpen = false;
@@ -343,7 +332,7 @@ export class ObjectMemory {
     this.#cancelRetry ??= this.#clock.after(RETRY_MS, () => this.#retry());
   }
 
-  #evict(list: LruList<Evictable>, isNeeded: () => boolean): void {
+  #evict(list: LruList, isNeeded: () => boolean): void {
     const last = list.newest;
     for (
       let scanned = 0;

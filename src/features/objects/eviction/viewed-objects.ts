@@ -2,8 +2,7 @@ import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { sumOf } from "../../../kernel/telemetry/gauges.ts";
 import { type Clock, monotonicNow } from "../../../kernel/time/clock.ts";
 import type { ObjectCounts } from "../counts.ts";
-import { LruList } from "./lru-list.ts";
-import type { Evictable } from "./object-memory.ts";
+import { type Evictable, LruList } from "./lru-list.ts";
 
 /** An object is also unwatched between two requests of a watch, so it must have been unused for this long. */
 const UNUSED_MS = 1_000;
@@ -16,11 +15,11 @@ const ALWAYS = (_entry: Evictable): boolean => true;
  */
 export class ViewedObjects {
   /** Handed-over states whose objects have not started here. */
-  readonly handed = new LruList<Evictable>();
+  readonly handed = new LruList();
   /** Evicted objects without a store that have not stopped yet. */
-  readonly stopping = new LruList<Evictable>();
-  readonly #stored = new Map<string, LruList<Evictable>>();
-  readonly #storeless = new Map<string, LruList<Evictable>>();
+  readonly stopping = new LruList();
+  readonly #stored = new Map<string, LruList>();
+  readonly #storeless = new Map<string, LruList>();
   readonly #clock: Clock;
   readonly #counts: ObjectCounts;
 
@@ -29,7 +28,7 @@ export class ViewedObjects {
     this.#counts = counts;
   }
 
-  get lists(): readonly LruList<Evictable>[] {
+  get lists(): readonly LruList[] {
     return [...this.#stored.values(), ...this.#storeless.values(), this.handed, this.stopping];
   }
 
@@ -63,7 +62,7 @@ export class ViewedObjects {
     return evicted > 0;
   }
 
-  #evictOldest(list: LruList<Evictable> | undefined, mayStop = ALWAYS): boolean {
+  #evictOldest(list: LruList | undefined, mayStop = ALWAYS): boolean {
     const entry = list?.oldest;
     if (entry === undefined || entry.usedAtMs > monotonicNow(this.#clock) - UNUSED_MS) return false;
     if (!mayStop(entry)) return false;

@@ -1,6 +1,7 @@
 import { evictOldest } from "../../../kernel/collections/evict-oldest.ts";
 import { sumOf } from "../../../kernel/telemetry/gauges.ts";
 import { type Clock, monotonicNow } from "../../../kernel/time/clock.ts";
+import type { ObjectMemory } from "./object-memory.ts";
 
 /** What starts for an `onStop` may take above the limit, as fractions of it. It grows by steps while they wait, and may jump from `slow`. */
 const ON_STOP_LOAN = { first: 1 / 8, step: 1 / 32, slow: 5 / 16, last: 7 / 8 } as const;
@@ -59,12 +60,7 @@ interface Stall {
   readonly borrowers: Set<string>;
 }
 
-interface NodeMemory {
-  readonly takenBytes: number;
-  readonly transientBytes: number;
-  readonly stoppingBytes: number;
-  isFull(addedBytes?: number): boolean;
-}
+type NodeMemory = Pick<ObjectMemory, "isFull" | "stoppingBytes" | "takenBytes" | "transientBytes">;
 
 /** The starts that wait for memory. It decides which go next, and which may exceed the limit because other objects wait for them. */
 export class WaitingStarts {

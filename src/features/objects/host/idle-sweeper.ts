@@ -4,17 +4,13 @@ import type { Activation } from "./activation/activation.ts";
 import type { ActivationHost } from "./activation/activation-host.ts";
 import { KEEP_MS } from "./activation/answers.ts";
 import { answersOf, isRemnant } from "./activation/remnant.ts";
-import type { HandoverEntry, HandoverStates } from "./shards/handover-states.ts";
+import type { ObjectTable } from "./object-table.ts";
+import type { HandoverEntry } from "./shards/handover-states.ts";
 
 /** The search for idle objects is spread over this many steps, so that thousands do not stop at once. */
 const SWEEPS = 32;
 
-interface SweptTable {
-  readonly size: number;
-  readonly handed: HandoverStates;
-  activations(): readonly Activation[];
-  activationsIn(shard: number): readonly Activation[];
-}
+type SweptTable = Pick<ObjectTable, "activations" | "activationsIn" | "handed" | "size">;
 
 /** Stops the objects of one type that have not been used for `idleMs`. */
 export class IdleSweeper {
@@ -63,7 +59,7 @@ export class IdleSweeper {
         if (activation.usedAtMs <= nowMs - idleMs && this.#mayStop(activation))
           host.deactivate(activation, "idle");
       for (const [text, entry] of handed.entriesOf(shard)) {
-        if (this.#expiryOf(entry) > nowMs || host.isClosing(shard)) continue;
+        if (this.#expiryOf(entry) > nowMs || host.closer.isClosing(shard)) continue;
         handed.delete(shard, text);
         if (!isRemnant(entry.records[0])) handed.keepIds(shard, text, answersOf(entry.records[0]), nowMs);
       }

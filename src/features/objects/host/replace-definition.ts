@@ -45,10 +45,11 @@ function obstacleOf(
 }
 
 /** Compares the results for the objects in memory. The text of a function depends on the bundler, and omits what it calls. */
-function changesShards({ definition: before, owned, table, type }: TypeHost, after: AnyDefinition): boolean {
+function changesShards(host: TypeHost, after: AnyDefinition): boolean {
+  const { definition: before, ownership, table, type } = host;
   if (before.together === undefined || after.together === undefined)
     return before.together !== after.together;
-  return owned.some((shard) => {
+  return ownership.owned.some((shard) => {
     const running = table.slotsOf(shard).map(({ id }) => id.key);
     const stopped = [...table.handed.keysOf(shard)].map((text) => keyOfText(text));
     return [...running, ...stopped].some((key) => shardOfObject(type, after, key) !== shard);

@@ -37,11 +37,9 @@ export async function* exportLines(job: ExportJob): AsyncGenerator<string, void,
       const results = await Promise.all(keys.map((key) => read(key, maxBytes)));
       let largest = 1;
       for (const [index, key] of keys.entries()) {
-        const record = (results[index] === TOO_LARGE ? await read(key) : results[index]) as
-          | ObjectRecord
-          | undefined;
+        const record = results[index] === TOO_LARGE ? await read(key) : results[index];
         // Without a record, the object was deleted after it was listed. If its host was lost instead, the read throws.
-        if (record === undefined) continue;
+        if (typeof record !== "object") continue;
         largest = Math.max(largest, record.state.length);
         const line = await job.format(key, record).catch((error: unknown) => {
           job.signal?.throwIfAborted();

@@ -61,11 +61,12 @@ export class LostHosts {
     this.#isWitness = this.#mustWitness(known);
     this.unwatch = cluster.members.watch(groupOf(type), (event) => {
       const hosts = this.#hosts;
-      const lose = (host: Pick<HostView, "meta" | "pid">): void =>
+      const lose = (host: { readonly pid: Pid; readonly meta: unknown }): void =>
         this.#record(host.pid, hostMetaOf(host)?.hasServed === true);
       // A host leaves the group by itself only after it has handed its states over, which takes a host that accepts them.
       if (event.kind === "left" && event.reason.kind !== "released") lose(event.member);
-      else if (!hosts.some(isAble)) known.filter((host) => hasGivenUpShards(host, hosts)).forEach(lose);
+      else if (!hosts.some(({ meta }) => meta.isAble))
+        known.filter((host) => hasGivenUpShards(host, hosts)).forEach(lose);
       else if (event.kind === "resync")
         known.filter(({ pid }) => !hosts.some((host) => host.pid === pid)).forEach(lose);
       if (event.kind === "left" && !this.#departed.has(event.member.pid))
@@ -115,23 +116,22 @@ export class LostHosts {
 
   /** The hosts, without those that have dropped their states and are about to leave. */
   get #holders(): HostsMark["hosts"] {
-    const holders = this.#hosts.filter((host) => isAble(host) || this.#departed.get(host.pid) !== true);
-    return new Map(holders.map((host) => [host.pid, hostMetaOf(host)?.losses]));
+    const holders = this.#hosts.filter(({ meta, pid }) => meta.isAble || this.#departed.get(pid) !== true);
+    return new Map(holders.map(({ meta, pid }) => [pid, meta.losses]));
   }
 
   /** The hosts with the lowest hashes are witnesses. One stays a witness once a cursor may rely on it. */
   #mustWitness(hosts: readonly HostView[]): boolean {
     if (this.#host === undefined) return false;
     // Every listing makes some host take a shard.
-    const mayBeListed = this.#host.ownsShards() || hosts.some((host) => hostMetaOf(host)?.hasServed === true);
+    const mayBeListed = this.#host.ownsShards() || hosts.some(({ meta }) => meta.hasServed);
     if (this.#isWitness && mayBeListed) return true;
     const ownHash = hashText(this.#host.pid);
     return hosts.filter(({ pid }) => hashText(pid) < ownHash).length < WITNESSES;
   }
 
   #lastLossOf(witness: Pid): Pid {
-    const host = this.#hosts.find(({ pid }) => pid === witness);
-    return (host && hostMetaOf(host)?.lastLoss) ?? witness;
+    return this.#hosts.find(({ pid }) => pid === witness)?.meta.lastLoss ?? witness;
   }
 
   #record(pid: Pid, isLoss: boolean): void {
@@ -149,12 +149,7 @@ export class LostHosts {
   }
 }
 
-function isAble(host: HostView): boolean {
-  return hostMetaOf(host)?.isAble === true;
-}
-
 function hasGivenUpShards(before: HostView, hosts: readonly HostView[]): boolean {
-  const host = hosts.find(({ pid }) => pid === before.pid);
-  const shards = host && hostMetaOf(host)?.shards;
-  return hostMetaOf(before)?.shards.some((bits, index) => (bits & ~(shards?.[index] ?? 0)) !== 0) === true;
+  const shards = hosts.find(({ pid }) => pid === before.pid)?.meta.shards;
+  return before.meta.shards.some((bits, index) => (bits & ~(shards?.[index] ?? 0)) !== 0);
 }

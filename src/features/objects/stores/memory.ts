@@ -1,35 +1,83 @@
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { HashTable } from "../../../kernel/collections/hash-table.ts";
 import { type Linked, LinkedList } from "../../../kernel/collections/linked-list.ts";
+import { lowerBound } from "../../../kernel/collections/lower-bound.ts";
 import { keepClassNames } from "../../../kernel/errors/class-names.ts";
 import type { Claimed, Key, KeyPage, KeyQuery, ObjectId, ObjectRecord, ObjectStore } from "../store.ts";
-import { checkType, decodeKey, encodeId } from "./id.ts";
-import { KeyOrder, type KeyPlace } from "./memory-key-order.ts";
+import { checkType, decodeKey, encodeId, hasPrefix } from "./id.ts";
 
 /**
  * Maximum number of claims remembered for objects without a state, so that reading unknown keys cannot fill the memory. If a
  * forgotten object is still active, its next save is refused and it restarts.
  */
 const MAX_EMPTY = 100_000;
+/** A page looks at no more keys than this, so that it stays cheap if few have the prefix. */
+const MAX_KEYS = 20_000;
 
-/** The stored data of one object. */
-interface Entry extends Linked<Entry> {
-  readonly table: TypeTable;
-  /** As JSON. */
-  readonly key: string;
-  turn: bigint;
-  seq: number;
+class StoredObject implements Linked<StoredObject> {
+  older: StoredObject | undefined;
+  newer: StoredObject | undefined;
+  list: LinkedList<StoredObject> | undefined;
+  turn = 0n;
+  seq = 0;
   /** The highest fencing token that the object was claimed with. */
-  token: bigint;
+  token = 0n;
   record: ObjectRecord | undefined;
   /** The shard under which the object's alarm is indexed. */
-  shard: number;
+  shard = 0;
   /** Set while the object has a state. */
   place: KeyPlace | undefined;
+
+  /** @param key as JSON */
+  constructor(
+    readonly table: TypeTable,
+    readonly key: string,
+  ) {}
+}
+
+interface KeyPlace {
+  readonly number: number;
+  /** The key as JSON. Undefined once its state is deleted. */
+  key: string | undefined;
+}
+
+/** The keys of one type, in the order in which they got a state. A page starts with a binary search. */
+export class KeyOrder {
+  #places: KeyPlace[] = [];
+  #last = 0;
+  #removed = 0;
+
+  add(key: string): KeyPlace {
+    this.#last += 1;
+    const place = { number: this.#last, key };
+    this.#places.push(place);
+    return place;
+  }
+
+  remove(place: KeyPlace): void {
+    place.key = undefined;
+    this.#removed += 1;
+    if (this.#removed * 2 < this.#places.length) return;
+    this.#places = this.#places.filter(({ key }) => key !== undefined);
+    this.#removed = 0;
+  }
+
+  page({ after, limit, prefix }: KeyQuery): KeyPage {
+    const places = this.#places;
+    const start = lowerBound(places, ({ number }) => number <= Number(after ?? 0));
+    const keys: Key[] = [];
+    let index = start;
+    for (; index < places.length && index < start + MAX_KEYS && keys.length < limit; index += 1) {
+      const text = places[index]?.key;
+      const key = text === undefined ? undefined : decodeKey(text);
+      if (key !== undefined && hasPrefix(key, prefix)) keys.push(key);
+    }
+    return { keys, next: index < places.length ? `${places[index - 1]?.number}` : undefined };
+  }
 }
 
 class TypeTable {
-  readonly entries = new HashTable<string, Entry>();
+  readonly entries = new HashTable<string, StoredObject>();
   readonly order = new KeyOrder();
   /** Alarm times by shard, then key. */
   readonly alarms = new Map<number, Map<string, number>>();
@@ -53,14 +101,15 @@ class MemoryObjects implements ObjectStore {
   #turn = 0n;
   readonly #types = new Map<string, TypeTable>();
   /** In the order in which they were claimed or deleted. */
-  readonly #withoutState = new LinkedList<Entry>();
+  readonly #withoutState = new LinkedList<StoredObject>();
 
   async claim(id: ObjectId, token: bigint | undefined): Promise<Claimed | "superseded"> {
     const { key, type } = encodeId(id);
     const table = getOrCreate(this.#types, type, () => new TypeTable());
     const former = table.entries.get(key);
-    if (token !== undefined && token < (former?.token ?? 0n)) return "superseded";
-    const entry = former ?? addEntry(table, key);
+    const entry = former ?? new StoredObject(table, key);
+    if (token !== undefined && token < entry.token) return "superseded";
+    if (former === undefined) table.entries.set(key, entry);
     this.#turn += 1n;
     entry.turn = this.#turn;
     entry.seq = 0;
@@ -110,12 +159,12 @@ class MemoryObjects implements ObjectStore {
     return copyOf(this.#find(id)?.record);
   }
 
-  #find(id: ObjectId): Entry | undefined {
+  #find(id: ObjectId): StoredObject | undefined {
     const { key, type } = encodeId(id);
     return this.#types.get(type)?.entries.get(key);
   }
 
-  #put(entry: Entry, shard: number, record: ObjectRecord | undefined): void {
+  #put(entry: StoredObject, shard: number, record: ObjectRecord | undefined): void {
     const { alarms, order } = entry.table;
     const former = entry.record?.alarmMs === undefined ? undefined : alarms.get(entry.shard);
     if (former?.delete(entry.key) === true && former.size === 0) alarms.delete(entry.shard);
@@ -132,24 +181,6 @@ class MemoryObjects implements ObjectStore {
     this.#withoutState.remove(oldest);
     oldest.table.entries.delete(oldest.key);
   }
-}
-
-function addEntry(table: TypeTable, key: string): Entry {
-  const entry = {
-    older: undefined,
-    newer: undefined,
-    list: undefined,
-    table,
-    key,
-    turn: 0n,
-    seq: 0,
-    token: 0n,
-    record: undefined,
-    shard: 0,
-    place: undefined,
-  };
-  table.entries.set(key, entry);
-  return entry;
 }
 
 /** Copies a record, so that callers never share memory with the store. */

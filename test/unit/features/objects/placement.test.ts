@@ -99,3 +99,15 @@ test.each([false, true])(
       expect(runs.map(({ pid }) => pid.split("/")[0])).toEqual([a.id, b.id]);
     }),
 );
+
+test("a member of the hosts' group without valid metadata gets no calls", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const Door = defineObject("door", { state: () => 0, calls: { knock: () => "open" } });
+    const meta = { shards: new Uint8Array(129).fill(255), deployment: 1, isAble: true };
+    const received: unknown[] = [];
+    const stranger = b.spawn((message) => void received.push(message));
+    a.host(Door);
+    b.groups.join("objects:door", stranger, { meta });
+    await sim.settle();
+    expect([await c.object(Door, "front").knock(), received]).toEqual(["open", []]);
+  }));

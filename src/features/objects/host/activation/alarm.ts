@@ -19,6 +19,7 @@ const FAILED = "onAlarm of an object threw an error.";
 export interface AlarmOwner {
   readonly clock: Clock;
   onAlarm(): void;
+  warn(message: string, error: unknown): void;
 }
 
 /** The alarm of an activation: its due time and its timer. */
@@ -58,11 +59,7 @@ export class ObjectAlarm {
   }
 
   /** Creates the queue entry that runs `onAlarm`. */
-  turn(
-    onAlarm: Turn["run"],
-    isAwaited: () => boolean,
-    warn: (message: string, error: unknown) => void,
-  ): Turn {
+  turn(onAlarm: Turn["run"], isAwaited: () => boolean): Turn {
     return hookTurn("onAlarm", {
       run: (self) => {
         const { atMs, isDue } = this;
@@ -77,7 +74,7 @@ export class ObjectAlarm {
         this.#failures = 0;
       },
       fail: (error) => {
-        warn(this.atMs === undefined ? FAILED : `${FAILED} It runs again later.`, error);
+        this.#owner.warn(this.atMs === undefined ? FAILED : `${FAILED} It runs again later.`, error);
         // Retry for ever, with exponential backoff.
         this.postpone(exponentialBackoff(RETRY_MS, this.#failures));
         this.#failures += 1;

@@ -16,7 +16,6 @@ export interface LoadedState {
   readonly answers: Answers;
   /** True if `state()`, `upgrade` or a schema default produced the state, so that the next load could give a different one. */
   readonly isUnsaved: boolean;
-  /** The validation error, if the state does not fit the schema. */
   readonly schemaError: Error | undefined;
 }
 

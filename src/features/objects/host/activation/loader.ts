@@ -16,7 +16,6 @@ import { ownCopy } from "./record.ts";
 const GUESS = { bytes: 1_048_576, decay: 0.7 } as const;
 /** Factor by which the size estimate shrinks with each load of a smaller state. */
 const DECAY = 0.95;
-/** Retry backoff for failed loads. */
 const RETRY_MS = { first: 100, last: 2_000 } as const;
 /** Maximum number of objects whose load timeouts are counted. */
 const MAX_SLOW_OBJECTS = 10_000;

@@ -1,5 +1,5 @@
-import type { LruList } from "../../eviction/lru-list.ts";
-import type { Evictable, ObjectMemory } from "../../eviction/object-memory.ts";
+import type { Evictable, LruList } from "../../eviction/lru-list.ts";
+import type { ObjectMemory } from "../../eviction/object-memory.ts";
 import { textOfKey } from "../../shards.ts";
 import type { ObjectId } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
@@ -22,7 +22,8 @@ export interface AccountOwner extends Pick<Evictable, "evict" | "hasEntries" | "
 export class MemoryAccount implements Evictable {
   older: Evictable | undefined;
   newer: Evictable | undefined;
-  list: LruList<Evictable> | undefined;
+  list: LruList | undefined;
+  bytes = 0;
   /** True if an object without a store stops to free its memory. */
   isEvicted = false;
   readonly hasOnStop: boolean;
@@ -31,8 +32,7 @@ export class MemoryAccount implements Evictable {
   readonly #type: string;
   readonly #isStored: boolean;
   readonly #fixedBytes: number;
-  /** Total bytes, the part of them that saves will release, and the part of that held by waiting replies and effects. */
-  #bytes = 0;
+  /** The part of `bytes` that saves will release, and the part of that held by waiting replies and effects. */
   #unsavedBytes = 0;
   #backlogBytes = 0;
   #phase: "open" | "stopping" | "evicted" | "closed" = "open";
@@ -50,10 +50,6 @@ export class MemoryAccount implements Evictable {
     this.#isStored = isStored;
     this.#fixedBytes = OBJECT_BYTES + 2 * textOfKey(key).length;
     if (isStored) memory.markUsed(this);
-  }
-
-  get bytes(): number {
-    return this.#bytes;
   }
 
   get hasEntries(): boolean {
@@ -90,7 +86,7 @@ export class MemoryAccount implements Evictable {
   /** @param unsavedBytes earlier states, which are kept until the latest one is saved */
   resize(stateBytes: number, unsavedBytes: number): void {
     const unsaved = unsavedBytes + this.#backlogBytes;
-    this.#add(this.#fixedBytes + stateBytes + unsaved - this.#bytes, unsaved - this.#unsavedBytes);
+    this.#add(this.#fixedBytes + stateBytes + unsaved - this.bytes, unsaved - this.#unsavedBytes);
   }
 
   /** Counts the memory of a reply or effect that is waiting for a save. */
@@ -158,7 +154,7 @@ export class MemoryAccount implements Evictable {
     this.list?.remove(this);
     if (!this.#isStored) return;
     this.#phase = "stopping";
-    this.#memory.stoppingBytes += this.#bytes;
+    this.#memory.stoppingBytes += this.bytes;
   }
 
   /** Records whether the running hook or call waits for a call of its own. It matters only while the object is stopping. */
@@ -173,14 +169,14 @@ export class MemoryAccount implements Evictable {
     this.list?.remove(this);
     this.#memory.markStopped(this);
     // Negating 0 gives -0, a float. V8 would change the layout of every account for it, and discard their optimized code.
-    this.#add(0 - this.#bytes, 0 - this.#unsavedBytes);
+    this.#add(0 - this.bytes, 0 - this.#unsavedBytes);
     this.#phase = "closed";
   }
 
   #add(bytes: number, unsavedBytes: number): void {
     if (this.#phase === "closed") return;
     const memory = this.#memory;
-    this.#bytes += bytes;
+    this.bytes += bytes;
     this.#unsavedBytes += unsavedBytes;
     memory.unsavedBytes += unsavedBytes;
     if (!this.#isStored) memory.storelessBytes += bytes;

@@ -54,18 +54,18 @@ export class ObjectState {
   /** False while the state is the one that `state()` returned. */
   isChanged: boolean;
   isForgotten = false;
+  /** The state as of the last commit. */
+  committed: Snapshot;
+  answers: Answers;
   readonly #host: StateHost;
   readonly #saver: Saver;
   readonly #account: MemoryAccount;
   /** The running call's decoded copy of the state. */
   #value: unknown = NOT_DECODED;
-  /** The state as of the last commit. */
-  #committed: Snapshot;
   /** Size of the committed state if it has its own buffer. Zero if it is a view of the latest record. */
   #extraBytes: number;
   /** Estimated size of the committed state, if the latest record encodes it only on demand. */
   #unencodedBytes: number | undefined;
-  #answers: Answers;
   #trimAtMs = 0;
   #isUnsaved: boolean;
   #schemaError: Error | undefined;
@@ -81,15 +81,15 @@ export class ObjectState {
     this.wasViewed = isViewed(saver.saved);
     this.#host = host;
     this.#saver = saver;
-    this.#committed = new Snapshot(state);
+    this.committed = new Snapshot(state);
     this.#account = account;
     this.#extraBytes = this.isNew || state.buffer !== saver.saved?.state.buffer ? state.length : 0;
-    this.#answers = answers;
+    this.answers = answers;
     this.#isUnsaved = isUnsaved;
     this.#schemaError = schemaError;
     this.#readView = {
       record: saver.saved,
-      snapshot: this.#committed,
+      snapshot: this.committed,
       error: this.validationError,
       isUnsaved,
     };
@@ -99,18 +99,13 @@ export class ObjectState {
   get value(): unknown {
     if (this.#value !== NOT_DECODED) return this.#value;
     // Such a state counts as in use only once the call assigns it.
-    if (stateSizerOf(this.definition) !== undefined) return this.#committed.readOnly();
-    this.#value = this.#committed.mutableCopy();
+    if (stateSizerOf(this.definition) !== undefined) return this.committed.readOnly();
+    this.#value = this.committed.mutableCopy();
     return this.#value;
   }
 
   set value(value: unknown) {
     this.#value = value;
-  }
-
-  /** The state as of the last commit. */
-  get committed(): Snapshot {
-    return this.#committed;
   }
 
   /** True if the host has got another definition since this state was loaded. */
@@ -146,16 +141,12 @@ export class ObjectState {
     this.failedIds = undefined;
   }
 
-  get answers(): Answers {
-    return this.#answers;
-  }
-
   /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
   answerTo(id: string, firstSentMs: number | undefined): RememberedCall | undefined {
-    const known = findAnswer(this.#answers, id);
+    const known = findAnswer(this.answers, id);
     if (known !== undefined || firstSentMs === undefined) return known;
     const { wallMs } = this.#host.cluster.core.clock.now();
-    return mayBeForgotten(this.#answers, firstSentMs, wallMs) ? [id, STARTED_MARKER] : undefined;
+    return mayBeForgotten(this.answers, firstSentMs, wallMs) ? [id, STARTED_MARKER] : undefined;
   }
 
   /**
@@ -170,7 +161,7 @@ export class ObjectState {
     if (this.isForgotten) return false;
     if (answer === undefined && this.#commitUnencoded(alarmMs)) return true;
     const encoded = this.#encode();
-    const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
+    const changed = encoded === undefined || isSameState(encoded, this.committed) ? undefined : encoded;
     const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
     const error = saves ? this.#schemaError : this.validationError;
     if (encoded === undefined && error !== undefined) throw error;
@@ -205,12 +196,12 @@ export class ObjectState {
    * Deletes the state, even if it fails the schema. @throws if the call's final state, which `self.after` gets, cannot be encoded
    */
   forget(answer?: RememberedCall, remnantOf?: (answers: Answers) => ObjectRecord): void {
-    if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
+    if (this.isInUse) this.committed = new Snapshot(encodeState(this.#value).bytes);
     if (this.isForgotten) return;
     this.isForgotten = true;
-    this.#answers = this.#answersWith(answer);
+    this.answers = this.#answersWith(answer);
     this.#unencodedBytes = undefined;
-    this.#saver.remnant = remnantOf?.(this.#answers);
+    this.#saver.remnant = remnantOf?.(this.answers);
     this.#saver.change(undefined);
   }
 
@@ -218,7 +209,7 @@ export class ObjectState {
   forReads(): unknown {
     const { latest, saved } = this.#saver;
     if (this.#readView === undefined || this.#readView.record !== saved) {
-      if (saved === latest || saved === undefined) return this.#committed.readOnly();
+      if (saved === latest || saved === undefined) return this.committed.readOnly();
       this.#readView = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
     }
     if (this.#readView.error !== undefined) throw this.#readView.error;
@@ -252,11 +243,11 @@ export class ObjectState {
     const isOnlyRead = (): boolean =>
       this.#saver.latest !== undefined &&
       (this.#savedForRead === this.#saver.latest ||
-        (this.#host.store === undefined && !this.isChanged && this.#answers === undefined));
+        (this.#host.store === undefined && !this.isChanged && this.answers === undefined));
     const compare = async (): Promise<void> => {
       const fresh = await inEmptyContext(() => this.definition.state(key), this.#host.cluster.core.clock);
       const stored = applySchema(this.definition, encodeState(fresh));
-      if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
+      if (isSameState(stored, this.committed) && isOnlyRead() && !this.#saver.isClosed)
         this.#saver.change(undefined);
     };
     // If `state()` fails now, the state stays saved.
@@ -266,14 +257,14 @@ export class ObjectState {
   /** Commits an immutable state with a record that encodes it when it is first read. @returns false if it must be encoded now */
   #commitUnencoded(alarmMs: number | undefined): boolean {
     const size = this.isInUse ? stateSizerOf(this.definition)?.(this.#value) : undefined;
-    if (size === undefined || size > STATE_LIMIT.bytes || this.#answers !== undefined) return false;
+    if (size === undefined || size > STATE_LIMIT.bytes || this.answers !== undefined) return false;
     if (!this.#account.admitsUnencoded(size - this.#bytes())) return false;
-    this.#committed = new Snapshot(new Immutable(this.#value));
+    this.committed = new Snapshot(new Immutable(this.#value));
     this.#unencodedBytes = size;
     this.#extraBytes = 0;
     this.#isUnsaved = false;
     this.isChanged = true;
-    this.#saver.change(lazyRecord(this.definition.version ?? 1, alarmMs, this.#committed));
+    this.#saver.change(lazyRecord(this.definition.version ?? 1, alarmMs, this.committed));
     return true;
   }
 
@@ -281,11 +272,11 @@ export class ObjectState {
   #encode(): Value | undefined {
     if (!this.isInUse) return undefined;
     const encoded = encodeState(this.#value);
-    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.definition, encoded);
+    return isSameState(encoded, this.committed) ? undefined : applySchema(this.definition, encoded);
   }
 
   #answersWith(answer: RememberedCall | undefined): Answers {
-    let answers = this.#answers;
+    let answers = this.answers;
     if (answer === undefined && answers === undefined) return undefined;
     const { clock, limits } = this.#host.cluster.core;
     const { wallMs } = clock.now();
@@ -300,7 +291,7 @@ export class ObjectState {
 
   #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
     const answers = this.#answersWith(answer);
-    const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
+    const isSame = changed === undefined && answers === this.answers && this.#extraBytes === 0;
     // If only the alarm has changed, the bytes are saved again without a copy.
     const state =
       (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers, answer !== undefined);
@@ -312,15 +303,15 @@ export class ObjectState {
 
   /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
   #pack(changed: Value | undefined, answers: Answers, hasAnswer: boolean): Uint8Array {
-    const packed = packState((changed ?? this.#committed).bytes, answers);
+    const packed = packState((changed ?? this.committed).bytes, answers);
     // Saving an unchanged state must not fail.
     if (changed !== undefined || hasAnswer) this.#account.checkGrowth(packed.bytes.length - this.#bytes());
     if (changed !== undefined)
-      this.#committed = new Snapshot(
+      this.committed = new Snapshot(
         stateSizerOf(this.definition) ? new Immutable(this.#value) : packed.state,
       );
-    this.#committed.bytes = packed.state;
-    this.#answers = packed.answers;
+    this.committed.bytes = packed.state;
+    this.answers = packed.answers;
     this.#extraBytes = 0;
     return packed.bytes;
   }

@@ -15,7 +15,6 @@ interface CallingObject {
   readonly account: { readonly mayRunOnStopSoon: boolean };
   /** The call or hook that is running. */
   readonly turn: Turn | undefined;
-  /** Outgoing calls to other objects that the running call is waiting for. */
   outgoingCalls: Map<CallLink, readonly [type: string, key: string]> | undefined;
   callsMade: number;
 }

@@ -24,12 +24,12 @@ export class SaveTracker {
   saved: ObjectRecord | undefined;
   /** The number of the last save that the store confirmed, or 0. */
   savedSeq = 0;
+  /** True if no more saves will be made. */
+  isClosed = false;
   #version = 0;
   #savedVersion = 0;
-  #seq = 0;
   #inFlight: { readonly save: Save; readonly version: number; tries: number } | undefined;
   #waiting: Waiter[] | undefined;
-  #isClosed = false;
 
   constructor(record: ObjectRecord | undefined) {
     this.latest = record;
@@ -38,11 +38,6 @@ export class SaveTracker {
 
   get isSaved(): boolean {
     return this.#savedVersion === this.#version;
-  }
-
-  /** True if no more saves will be made. */
-  get isClosed(): boolean {
-    return this.#isClosed;
   }
 
   /** Number of callbacks waiting for a save. */
@@ -63,15 +58,14 @@ export class SaveTracker {
   /** Calls `saved` once all changes so far are in the store, immediately if they already are. Callbacks run in order. */
   whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
     if (this.isSaved) saved();
-    else if (this.#isClosed) failed("unsaved");
+    else if (this.isClosed) failed("unsaved");
     else this.#waiting = appended(this.#waiting, { version: this.#version, saved, failed });
   }
 
   /** Returns the next save to send to the store. Undefined if nothing has changed or a save is in flight. */
   begin(): Save | undefined {
-    if (this.#inFlight !== undefined || this.isSaved || this.#isClosed) return undefined;
-    this.#seq += 1;
-    const save = { seq: this.#seq, record: this.latest };
+    if (this.#inFlight !== undefined || this.isSaved || this.isClosed) return undefined;
+    const save = { seq: this.savedSeq + 1, record: this.latest };
     this.#inFlight = { save, version: this.#version, tries: 1 };
     return save;
   }
@@ -97,7 +91,7 @@ export class SaveTracker {
   }
 
   /**
-   * Stops saving and fails all waiters, because a later owner has the object or the store has not replied for too long.
+   * Stops saving and fails all waiters, because a later owner has the object or the activation has stopped.
    *
    * @param isRefused the store rejected the save in flight. This proves that it was not applied only on the first attempt: an
    * earlier attempt may have arrived, and been read by the later owner
@@ -105,7 +99,7 @@ export class SaveTracker {
   abandon(isRefused: boolean): void {
     const inFlight = this.#inFlight;
     this.#inFlight = undefined;
-    this.#isClosed = true;
+    this.isClosed = true;
     const isCertain = isRefused && inFlight?.tries === 1;
     for (const { failed, version } of this.#waiting?.splice(0) ?? []) {
       const wasSent = inFlight !== undefined && version <= inFlight.version;

@@ -14,7 +14,6 @@ import { hintAlarm } from "../alarms/search-hints.ts";
 import type { TypeObserver } from "../type-telemetry.ts";
 import { type Save, SaveTracker } from "./save-tracker.ts";
 
-/** Retry backoff for failed saves. */
 const RETRY_MS = { first: 50, last: 5_000 } as const;
 /** An object that stops has little time left, and a longer pause could skip the store's return. */
 const LAST_RETRY_MS = { first: 50, last: 500 } as const;
@@ -35,8 +34,7 @@ export interface SaverOwner {
   onSaved(): void;
   /** Called when a later owner has claimed the object, so that no further save can succeed. */
   onSuperseded(): void;
-  /** Called when a save attempt fails. It will be retried. */
-  onSaveFailed(error: unknown, span: WorkSpan | undefined): void;
+  warn(message: string, error: unknown, span: WorkSpan | undefined): void;
 }
 
 /** The changes that the caller was waiting for were not saved, or may not have been. */
@@ -52,7 +50,6 @@ export class Saver extends SaveTracker {
   remnant: ObjectRecord | undefined;
   readonly #owner: SaverOwner;
   readonly #turn: bigint;
-  #isEnded = false;
   #isSaving = false;
   #isRetrying = false;
   #retryMs: BackoffRange = RETRY_MS;
@@ -138,12 +135,6 @@ export class Saver extends SaveTracker {
     this.#backoff?.abort();
   }
 
-  /** Stops saving, and fails all waiters. */
-  end(): void {
-    this.#isEnded = true;
-    this.abandon(false);
-  }
-
   override confirm(): void {
     super.confirm();
     this.#owner.onSaved();
@@ -181,7 +172,7 @@ export class Saver extends SaveTracker {
       if (result === "saved") observer.metrics.saveLatency.record(monotonicNow(clock) - sinceMs);
       if (result === "saved") counts.saves += 1;
       else if (result === "superseded") counts.failedSaves += 1;
-      if (this.#isEnded) break;
+      if (this.isClosed) break;
       if (result === "saved") this.confirm();
       else {
         this.abandon(true);
@@ -203,7 +194,7 @@ export class Saver extends SaveTracker {
     return sendInSpan(span, request, () => store.save(this.#owner.id, this.#turn, seq, record, request));
   }
 
-  /** Retries a save until the store replies to any attempt, even one that timed out. Returns undefined if the saver has ended. */
+  /** Retries a save until the store replies to any attempt, even one that timed out. Returns undefined if the saver is closed. */
   async #retry(
     client: StoreClient,
     save: Save,
@@ -218,7 +209,7 @@ export class Saver extends SaveTracker {
     let timeouts = 0;
     const job: StoreJob<SaveResult> = {
       isRetry: true,
-      isWanted: () => !this.#isEnded && late.reply === undefined,
+      isWanted: () => !this.isClosed && late.reply === undefined,
       bytes: () => bytesOf(record),
       timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
       send: (request) => {
@@ -230,14 +221,14 @@ export class Saver extends SaveTracker {
     let attempt: StoreResult<SaveResult> | undefined = first;
     for (let failures = 0; attempt !== undefined && "failure" in attempt; failures += 1) {
       counts.failedSaves += 1;
-      this.#owner.onSaveFailed(attempt.failure, span);
-      if (this.#isEnded) return undefined;
+      this.#owner.warn("An object could not be saved. The save will be retried.", attempt.failure, span);
+      if (this.isClosed) return undefined;
       if (attempt.late !== undefined) timeouts += 1;
       late.expect(attempt);
       this.#backoff = new AbortController();
       await late.pause(clock, client.backoffMs(this.#retryMs, failures), this.#backoff.signal);
       this.#backoff = undefined;
-      if (this.#isEnded) return undefined;
+      if (this.isClosed) return undefined;
       attempt = late.reply ?? (await late.race(client.saves.submit(job)));
     }
     return attempt?.answer;

@@ -11,7 +11,6 @@ import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from 
 import type { Activation } from "./activation.ts";
 import { NotSavedError } from "./saver.ts";
 
-/** The call or hook that an activation is currently running. */
 export interface RunningTurn extends CallbackSite {
   readonly self: ObjectSelf;
   readonly turn: Turn;

@@ -6,6 +6,7 @@ import { readDue, readDueShards } from "../../stores/client/replies.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { asRoutineSearch } from "../../stores/request.ts";
 import { NEAR_MS } from "../activation/alarm.ts";
+import type { Ownership } from "../shards/ownership.ts";
 import { type HintedClock, hintStoredAlarms, SEARCH_INTERVAL_MS } from "./search-hints.ts";
 
 const ALARMS_PER_REQUEST = 1_000;
@@ -23,13 +24,11 @@ const REPORT_MS = 30_000;
 /** The services that the alarm search needs from its host. */
 export interface AlarmSearchOwner {
   readonly clock: HintedClock;
-  /** The shards that are assigned to this host. */
-  readonly assigned: ReadonlySet<number>;
+  readonly ownership: Pick<Ownership, "assigned">;
   ownerOf(shard: number): Pid | undefined;
-  /** Starts these objects, which then run their own alarm timers. */
   wake(shard: number, keys: readonly Key[]): void;
   /** Called every second, before the search decides which shards are due. */
-  beforeSearch?(): void;
+  checkRejoins?(): void;
   onAlarmSearchFailed(error: unknown): void;
 }
 
@@ -86,8 +85,8 @@ export class AlarmSearch {
   }
 
   #poll(signal: AbortSignal): void {
-    this.#owner.beforeSearch?.();
-    const { assigned } = this.#owner;
+    this.#owner.checkRejoins?.();
+    const { assigned } = this.#owner.ownership;
     for (const shards of [this.#lastSearches, this.#queued, this.#failed])
       for (const shard of shards.keys()) if (!assigned.has(shard)) shards.delete(shard);
     const stale = this.#isListing ? [] : this.#takeStale();
@@ -104,7 +103,7 @@ export class AlarmSearch {
   #takeStale(): readonly number[] {
     const atMs = monotonicNow(this.#owner.clock);
     const stale: number[] = [];
-    for (const shard of this.#owner.assigned) {
+    for (const shard of this.#owner.ownership.assigned) {
       const seen = this.#lastSearches.get(shard);
       const owner = this.#owner.ownerOf(shard);
       // The previous owner may have set more alarms.
@@ -174,7 +173,7 @@ export class AlarmSearch {
     }
     if (keys.length >= ALARMS_PER_REQUEST) this.invalidate(shard);
     try {
-      if (keys.length > 0 && this.#owner.assigned.has(shard)) this.#owner.wake(shard, keys);
+      if (keys.length > 0 && this.#owner.ownership.assigned.has(shard)) this.#owner.wake(shard, keys);
     } catch (failure) {
       this.#report(failure);
     }

@@ -8,7 +8,6 @@ import type { ObjectId } from "../../store.ts";
 import { WAKE_AHEAD_MS } from "../activation/alarm.ts";
 import type { PendingRequest } from "../starts/starting-object.ts";
 
-/** Retry backoff for failed starts. */
 const RETRY_MS = { first: 500, last: 30_000 } as const;
 /** How many objects can wait for a retry. The next search for alarms finds the others. */
 const MAX_RETRIES = 10_000;

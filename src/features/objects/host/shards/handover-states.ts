@@ -1,4 +1,6 @@
-import type { Evictable, ObjectMemory } from "../../eviction/object-memory.ts";
+import type { Evictable } from "../../eviction/lru-list.ts";
+import type { ObjectMemory } from "../../eviction/object-memory.ts";
+import type { HandoverFields } from "../../messages.ts";
 import type { ObjectRecord } from "../../store.ts";
 import type { Answers } from "../activation/answers.ts";
 import { asViewed, isViewed } from "../activation/record.ts";
@@ -8,7 +10,7 @@ import { isRemnant, packRemnant, remnantText } from "../activation/remnant.ts";
 const ENTRY_BYTES = 512;
 
 /** Records of objects without a store, each with its key string. */
-export type HandoverRecords = readonly (readonly [string, ObjectRecord])[];
+export type HandoverRecords = HandoverFields["records"];
 
 export interface HandoverEntry {
   /** There can be several after a network split, if the type has `merge`. */
@@ -84,7 +86,6 @@ export class HandoverStates {
     if (shardStates.size === 0) this.#shards.delete(shard);
   }
 
-  /** Removes the states of a shard, and returns them. */
   takeShard(shard: number): HandoverRecords {
     const shardStates = [...(this.#shards.get(shard) ?? [])];
     for (const [text] of shardStates) this.delete(shard, text);

@@ -3,7 +3,7 @@ import { BusClosedError, LimitExceededError, messageOf } from "../../../../kerne
 import type { Pid } from "../../../../kernel/ids.ts";
 import { asInternal, SHARD_SCOPE } from "../../../../kernel/internal-symbols.ts";
 import { exposeGauges } from "../../../../kernel/telemetry/gauges.ts";
-import { type Cancel, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
+import { type Cancel, monotonicNow, pause, untilAborted } from "../../../../kernel/time/clock.ts";
 import type { Lease } from "../../../../node/strict/types.ts";
 import type { Scope } from "../../../../node/types.ts";
 import type { ImmediateResolver } from "../../../../resolve/resolvers.ts";
@@ -13,7 +13,6 @@ import type { Cluster } from "../../cluster.ts";
 import { hasRoom } from "../../queue-capacity.ts";
 import type { StopReason } from "../../types.ts";
 
-/** Retry interval for unregistering a shard's name. */
 const UNREGISTER_RETRY_MS = 100;
 /** Shards stay in place for this long after hosts join or leave, because more changes may follow and each move causes a pause. */
 const REBALANCE_DELAY_MS = 5_000;
@@ -39,7 +38,6 @@ interface HeldShard {
 }
 /** A request that is waiting for this node to acquire a shard. */
 interface ShardWaiter {
-  /** True if the caller is still waiting. */
   isAwaited(): boolean;
   /** True for a call, which can go to whichever host owns the shard. */
   readonly followsOwner?: boolean;
@@ -87,12 +85,12 @@ interface OwnershipOptions {
 export class Ownership {
   /** The factor on the number of concurrent moves. They may queue on one link, so it also applies to their timeouts. */
   moveScale = 1;
+  /** The shards that this node should own. */
+  assigned: ReadonlySet<number> = new Set();
   readonly #options: OwnershipOptions;
   readonly #shards = new Map<number, RequestedShard | HeldShard>();
-  readonly #leaving = new AbortController();
+  #isLeaving = false;
   #scope: Promise<Scope> | undefined;
-  /** The shards that this node should own. */
-  #assigned: ReadonlySet<number> = new Set();
   #assignedAtMs = Number.NEGATIVE_INFINITY;
   #isUrgent = false;
   #moves = 0;
@@ -102,7 +100,6 @@ export class Ownership {
   #extraMoves = 0;
   #cancelReconcile: Cancel | undefined;
   readonly #empty = deferred<void>();
-  #stopReason: StopReason = "moved";
 
   constructor(options: OwnershipOptions) {
     this.#options = options;
@@ -126,7 +123,7 @@ export class Ownership {
       const isAwaited = (queued: ShardWaiter): boolean => queued.isAwaited();
       if (!hasRoom(held.waiting, mailbox, isAwaited, (queued) => queued.notify(false))) return false;
       held.waiting.push(waiter);
-    } else if (held !== undefined || !this.#assigned.has(shard)) waiter.notify(held?.phase === "held");
+    } else if (held !== undefined || !this.assigned.has(shard)) waiter.notify(held?.phase === "held");
     else void this.#register(shard, waiter);
     return true;
   }
@@ -139,7 +136,7 @@ export class Ownership {
 
   /** True if this node does not have the shard, and will not try to get it. */
   isForeign(shard: number): boolean {
-    return !this.#shards.has(shard) && !this.#assigned.has(shard);
+    return !this.#shards.has(shard) && !this.assigned.has(shard);
   }
 
   isClosing(shard: number): boolean {
@@ -162,10 +159,6 @@ export class Ownership {
     const since = [...this.#shards.values()].flatMap((held) => (held.phase === "asked" ? held.sinceMs : []));
     const nowMs = this.#nowMs;
     return { shards: since.length, forMs: since.reduce((most, atMs) => Math.max(most, nowMs - atMs), 0) };
-  }
-
-  get assigned(): ReadonlySet<number> {
-    return this.#assigned;
   }
 
   /**
@@ -191,11 +184,10 @@ export class Ownership {
   }
 
   /** Releases all shards. Resolves when none is left. */
-  async leave(why: StopReason): Promise<void> {
-    this.#stopReason = why;
+  async leave(): Promise<void> {
     const scale = Math.ceil(this.#options.cluster.core.roundTrips.longestMs / LEAVE_SCALE.roundTripMs);
     this.moveScale = Math.min(Math.max(1, scale), LEAVE_SCALE.max);
-    this.#leaving.abort();
+    this.#isLeaving = true;
     this.#setAssigned(new Set());
     this.#reconcile();
     await this.#empty.promise;
@@ -217,25 +209,22 @@ export class Ownership {
   }
 
   #setAssigned(shards: ReadonlySet<number>): void {
-    this.#assigned = shards;
+    this.assigned = shards;
     for (const [shard, held] of this.#shards)
       if (held.phase === "asked" && !shards.has(shard)) held.controller.abort();
   }
 
   #reconcile(): void {
     this.#releaseUnassigned();
-    if (this.#leaving.signal.aborted && this.#shards.size === 0) this.#empty.resolve();
+    if (this.#isLeaving && this.#shards.size === 0) this.#empty.resolve();
   }
 
-  /** Releases the shards that are assigned to other hosts. */
   #releaseUnassigned(): void {
-    const steadyInMs = this.#leaving.signal.aborted
-      ? 0
-      : this.#assignedAtMs + REBALANCE_DELAY_MS - this.#nowMs;
+    const steadyInMs = this.#isLeaving ? 0 : this.#assignedAtMs + REBALANCE_DELAY_MS - this.#nowMs;
     const maxMoves = MAX_MOVES * this.moveScale;
     let isLate = false;
     for (const [shard, held] of this.#shards) {
-      if (held.phase !== "held" || this.#assigned.has(shard)) continue;
+      if (held.phase !== "held" || this.assigned.has(shard)) continue;
       isLate = steadyInMs > 0;
       if (isLate || (!this.#isUrgent && this.#moves >= maxMoves + this.#extraMoves)) break;
       void this.#close(shard, true);
@@ -248,17 +237,15 @@ export class Ownership {
 
   /** Waits for the shard's name until this node holds it or the shard is assigned elsewhere. Never rejects. */
   async #register(shard: number, waiter: ShardWaiter): Promise<void> {
-    const { cluster, process, strict, transitWait } = this.#options;
+    const { cluster, process, strict, transitWait, type } = this.#options;
     const controller = new AbortController();
     const waiting = [waiter];
-    this.#shards.set(shard, { phase: "asked", controller: controller, waiting, sinceMs: this.#nowMs });
+    this.#shards.set(shard, { phase: "asked", controller, waiting, sinceMs: this.#nowMs });
     const wait = asInternal({ wait: true, timeoutMs: Number.POSITIVE_INFINITY, signal: controller.signal });
     let failure: unknown;
     try {
-      let aborted: Promise<unknown> | undefined;
       for (let hold = this.#options.hold?.() ?? transitWait?.(shard); hold; hold = transitWait?.(shard)) {
-        aborted ??= new Promise((done) => controller.signal.addEventListener("abort", done));
-        await Promise.race([hold, aborted]);
+        await untilAborted(controller.signal, hold);
         controller.signal.throwIfAborted();
       }
       const { names, strictNames } = await this.#names();
@@ -278,19 +265,17 @@ export class Ownership {
       failure = error;
       this.#shards.delete(shard);
       // The shard was assigned elsewhere and back. States that wait for it have no other host to go to.
-      if (controller.signal.aborted && this.#assigned.has(shard)) {
+      if (controller.signal.aborted && this.assigned.has(shard)) {
         for (const queued of waiting) this.acquire(shard, queued);
         return;
       }
-      if (!controller.signal.aborted && !(error instanceof BusClosedError)) {
-        const { type } = this.#options;
+      if (!controller.signal.aborted && !(error instanceof BusClosedError))
         cluster.log.warn({ object: type, shard, error: messageOf(error) }, NOT_TAKEN);
-      }
     }
     const isOwned = this.#shards.get(shard)?.phase === "held";
     for (const queued of waiting) queued.notify(isOwned, failure);
     // The shard may have been reassigned in the meantime.
-    if (!this.#assigned.has(shard) || this.#leaving.signal.aborted) this.#reconcile();
+    if (!this.assigned.has(shard) || this.#isLeaving) this.#reconcile();
   }
 
   async #close(shard: number, isVoluntary: boolean, winner?: Pid): Promise<void> {
@@ -312,7 +297,8 @@ export class Ownership {
       cancel = clock.after(isBusy ? 0 : SLOW_MOVE_MS * this.moveScale - BUSY_MS, freeSlot);
     });
     this.#shards.set(shard, { phase: "closing", lease: held.lease });
-    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);
+    const why = this.#isLeaving ? "drained" : "moved";
+    await this.#options.close(shard, why, isVoluntary, winner);
     if (isBusy) this.#extraMoves -= 1;
     try {
       if (held.lease !== undefined) await held.lease.release();

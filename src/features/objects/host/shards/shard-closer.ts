@@ -14,6 +14,7 @@ import type { StopReason } from "../../types.ts";
 import { Activation } from "../activation/activation.ts";
 import type { ObjectTable, Slot } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
+import type { HostMembership } from "./membership.ts";
 
 /**
  * Which calls a closing shard accepts: all, those of other objects, those that its own objects or an `onStop` wait for, only the
@@ -34,14 +35,11 @@ export interface ShardCloserHost {
   readonly type: string;
   readonly table: ObjectTable;
   readonly hasOnStop: boolean;
-  /** True if the store has not answered this host yet, so that it cannot serve any object. */
-  readonly awaitsStore: boolean;
+  readonly membership: Pick<HostMembership, "awaitsStore" | "publishSoon">;
   /** True while this host, as one of the type's last, stops the objects of all its shards. */
   readonly isStoppingAll: boolean;
   /** How long a move may still wait for a running method, if that is more than `FINISH_MS`. Infinite in a move for balance. */
   readonly moveWaitMs: number;
-  /** Tells the other nodes to send the shard's calls elsewhere. */
-  onWithdrawn(): void;
 }
 
 /**
@@ -126,7 +124,8 @@ export class ShardCloser {
       await this.#windDown(shard, closing, why, tries);
     }
     closing.gate = "withdrawn";
-    this.#host.onWithdrawn();
+    // Tell the other nodes to send the shard's calls elsewhere.
+    this.#host.membership.publishSoon();
     return this.#host.table.close(shard, why);
   }
 
@@ -163,7 +162,7 @@ export class ShardCloser {
    * 3. Otherwise, gate `onStop`: stop all objects. Those that an `onStop` calls start again, for the next round.
    */
   async #windDown(shard: number, closing: Closing, why: StopReason, tries: number): Promise<void> {
-    const { cluster, hasOnStop, table } = this.#host;
+    const { cluster, hasOnStop, membership, table } = this.#host;
     let serveUntilMs = this.#nowMs + SERVE_MS;
     const nestedUntilMs = this.#nowMs + PAUSE_MS.first;
     let giveUpAtMs = this.#nowMs + FINISH_MS;
@@ -180,7 +179,7 @@ export class ShardCloser {
     const waitFor = async (slow: readonly Slot[], finishMs: number): Promise<void> => {
       // If the store is slow repeatedly, it is slow for all objects, and serving them would only add to the wait.
       const helps = pauses <= 1 || slow.some((slot) => slot.isRunningHook);
-      const serves = closing.isVoluntary && helps && !this.#host.awaitsStore && this.#nowMs < serveUntilMs;
+      const serves = closing.isVoluntary && helps && !membership.awaitsStore && this.#nowMs < serveUntilMs;
       if (serves) setGate("open");
       if (closing.gate === "own") setGate("nested");
       const beganAtMs = this.#nowMs;

@@ -3,7 +3,6 @@ import type { NodeId } from "../../../../kernel/ids.ts";
 import { monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { NodeCore } from "../../../../node/core.ts";
 import type { HostView, NodeChange } from "../../cluster.ts";
-import { hostMetaOf } from "../../host-meta.ts";
 
 /** Limit on remembered hosts and nodes. Equal to the number of shards, as no more hosts can own objects of a type. */
 const MAX_TRACKED = 1_024;
@@ -21,8 +20,8 @@ export class SplitDetector {
   readonly #core: NodeCore;
   #hosts: readonly HostView[] = [];
   /** Node names of the lost hosts. */
-  readonly #lost = new Map<string, true>();
-  readonly #down = new Map<NodeId, true>();
+  readonly #lost = new Set<string>();
+  readonly #down = new Set<NodeId>();
   /** When a host was last lost. Cleared when the objects are reloaded. */
   #lostAtMs: number | undefined;
   #reconnects: number;
@@ -36,8 +35,7 @@ export class SplitDetector {
   /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
   recordNodeChange({ kind, node }: NodeChange): boolean {
     if (kind === "down") {
-      this.#down.set(node.id, true);
-      evictOldest(this.#down, MAX_TRACKED);
+      evictOldest(this.#down.add(node.id), MAX_TRACKED);
       return false;
     }
     const isBack = this.#down.delete(node.id);
@@ -47,7 +45,7 @@ export class SplitDetector {
   /** True if this node reconnected to the bus after it lost a host, or shortly before. */
   wasCutOff(): boolean {
     const reconnects = this.#core.counts.reconnects;
-    if (reconnects !== this.#reconnects) this.#reconnectedAtMs = this.#nowMs;
+    if (reconnects !== this.#reconnects) this.#reconnectedAtMs = monotonicNow(this.#core.clock);
     this.#reconnects = reconnects;
     return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
   }
@@ -67,18 +65,14 @@ export class SplitDetector {
     // A host that shuts down cleanly leaves the group while its node is still up.
     for (const { name, node, pid } of this.#hosts) {
       if (present.has(pid) || this.#core.machine.isUp(node)) continue;
-      this.#lost.set(name, true);
-      this.#lostAtMs = this.#nowMs;
+      this.#lost.add(name);
+      this.#lostAtMs = monotonicNow(this.#core.clock);
     }
     evictOldest(this.#lost, MAX_TRACKED);
     const known = new Set(this.#hosts.map(({ pid }) => pid));
     this.#hosts = hosts;
-    let isBack = hosts.some((host) => !known.has(host.pid) && hostMetaOf(host)?.hasServed === true);
+    let isBack = hosts.some(({ meta, pid }) => !known.has(pid) && meta.hasServed);
     for (const { name } of hosts) if (this.#lost.delete(name)) isBack = true;
     return isBack;
-  }
-
-  get #nowMs(): number {
-    return monotonicNow(this.#core.clock);
   }
 }

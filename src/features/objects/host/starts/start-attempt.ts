@@ -8,13 +8,13 @@ import { answersOf, hasRecentCall, isRemnant } from "../activation/remnant.ts";
 import type { AlarmStarts } from "../alarms/alarm-starts.ts";
 import { IncomingCall } from "../incoming-call.ts";
 import type { HandoverStates } from "../shards/handover-states.ts";
-import type { StoreProbe } from "../store/store-probe.ts";
+import type { HostMembership } from "../shards/membership.ts";
 import type { FailedStarts } from "./failed-starts.ts";
 import type { StartContext, StartingObject } from "./starting-object.ts";
 
 export interface StartParts extends StartContext {
   readonly host: Pick<ActivationHost<unknown>, "cluster" | "definition" | "observer"> & {
-    readonly storeProbe: StoreProbe | undefined;
+    readonly membership: HostMembership;
   };
   readonly alarmStarts: AlarmStarts;
   readonly failures: FailedStarts;
@@ -47,7 +47,7 @@ export async function attemptStart(
     parts.alarmStarts.loaded(text);
   }
   if (parts.loader === undefined) claimed = { turn: 0n, record: parts.handed.recordOf(id.shard, text) };
-  else if (claimed !== undefined) parts.host.storeProbe?.onLoaded();
+  else if (claimed !== undefined) parts.host.membership.storeProbe?.onLoaded();
   if (claimed === undefined || starting.hasEnded) return { claimed, loaded: undefined };
   const wasDeleted = isRemnant(claimed.record);
   const answers = wasDeleted ? answersOf(claimed.record) : undefined;
@@ -92,7 +92,7 @@ function claim(parts: StartParts, starting: StartingObject, text: string, token:
     },
     onFailed: (error) => {
       starting.failure = error;
-      parts.host.storeProbe?.onLoadFailed(error);
+      parts.host.membership.storeProbe?.onLoadFailed(error);
       parts.failures.failed(text, error, false);
       // Keys that the store cannot load must not block the alarms of others.
       parts.alarmStarts.loaded(text);

@@ -95,6 +95,7 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
   activation: Activation | undefined;
   /** Set if the slot only holds one-way messages until the object may start again. Aborting it ends that wait. */
   backoff: AbortController | undefined;
+  reservedBytes = 0;
   /** When the latest request arrived, on the monotonic clock. */
   #requestedAtMs = 0;
   /** The memory that the object needs, if an earlier attempt has shown that. Otherwise 0. */
@@ -105,7 +106,6 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
   #nextExpiryMs = Number.POSITIVE_INFINITY;
   #cancel: Cancel | undefined;
   #fullSinceMs: number | undefined;
-  #reservedBytes = 0;
   #reservedForHookBytes = 0;
 
   constructor(id: ObjectId, context: StartContext) {
@@ -169,22 +169,18 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
     return this.turns.some(({ chain }) => chain.length > 0);
   }
 
-  get reservedBytes(): number {
-    return this.#reservedBytes;
-  }
-
   /** Sets the memory that is kept free for the object until its activation is counted. */
   reserve(bytes: number): void {
     this.#context.memory.reservedForHooksBytes -= this.#reservedForHookBytes;
     this.#reservedForHookBytes = 0;
-    if (bytes !== this.#reservedBytes) this.#context.memory.reserve(bytes - this.#reservedBytes);
-    this.#reservedBytes = bytes;
+    if (bytes !== this.reservedBytes) this.#context.memory.reserve(bytes - this.reservedBytes);
+    this.reservedBytes = bytes;
   }
 
   /** Records that `state()` or `upgrade()` is async. It may be waiting for another start. */
   awaitHook(): void {
-    this.#reservedForHookBytes = this.#reservedBytes;
-    this.#context.memory.reservedForHooksBytes += this.#reservedBytes;
+    this.#reservedForHookBytes = this.reservedBytes;
+    this.#context.memory.reservedForHooksBytes += this.reservedBytes;
   }
 
   /**
@@ -192,9 +188,9 @@ export class StartingObject implements WaitGraphNode, ObjectStart {
    * room, it is dropped, and the start is repeated with the right size. That happens only once, so that every start ends.
    */
   mustRepeat(stateBytes: number, recordBytes: number): boolean {
-    if (this.#knownBytes > 0 || this.#reservedBytes === 0) return false;
+    if (this.#knownBytes > 0 || this.reservedBytes === 0) return false;
     const bytes = OBJECT_BYTES + stateBytes;
-    if (bytes <= (this.#reservedBytes + recordBytes) * SIZE_TOLERANCE) return false;
+    if (bytes <= (this.reservedBytes + recordBytes) * SIZE_TOLERANCE) return false;
     this.reserve(0);
     if (this.#context.memory.starts.hasRoomFor(this)) {
       this.reserve(bytes);

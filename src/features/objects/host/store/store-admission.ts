@@ -1,4 +1,4 @@
-import { type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
+import { monotonicNow } from "../../../../kernel/time/clock.ts";
 import type { CallDeadline } from "../../../../runtime/overload/missed-deadlines.ts";
 import type { ObjectId } from "../../store.ts";
 import type { StoreClient, StoreNeeds } from "../../stores/client/store-client.ts";
@@ -24,7 +24,6 @@ interface DoubtfulCall {
  */
 export class StoreAdmission {
   readonly #client: StoreClient;
-  readonly #clock: Clock;
   readonly #slotOf: (id: ObjectId) => Activation | StartingObject | undefined;
   /** Methods that have been observed to change the state. Calls to other methods need not wait for a save. */
   readonly #mutatingMethods = new Set<string>();
@@ -32,13 +31,8 @@ export class StoreAdmission {
   readonly #doubtful = new Map<IncomingCall, DoubtfulCall>();
   #isReviewDue = false;
 
-  constructor(
-    client: StoreClient,
-    clock: Clock,
-    slotOf: (id: ObjectId) => Activation | StartingObject | undefined,
-  ) {
+  constructor(client: StoreClient, slotOf: (id: ObjectId) => Activation | StartingObject | undefined) {
     this.#client = client;
-    this.#clock = clock;
     this.#slotOf = slotOf;
   }
 
@@ -57,7 +51,7 @@ export class StoreAdmission {
     const deadline = call.caller;
     call.isHeld = false;
     if (this.#client.isSaturated) {
-      const nowMs = monotonicNow(this.#clock);
+      const nowMs = monotonicNow(this.#client.clock);
       const needs = this.#needsOf(call, activation, hasWaited);
       call.isHeld = !this.#client.isInTime(deadline.expiresAtMs - nowMs, needs);
       if (call.isHeld && this.#client.missed.covers(deadline.timeoutMs, nowMs)) {
@@ -87,7 +81,7 @@ export class StoreAdmission {
   #reviewLater(): void {
     if (this.#isReviewDue) return;
     this.#isReviewDue = true;
-    this.#clock.after(REVIEW_MS, () => {
+    this.#client.clock.after(REVIEW_MS, () => {
       this.#isReviewDue = false;
       for (const [call, doubtful] of this.#doubtful)
         if (!this.#review(call, doubtful)) this.#doubtful.delete(call);
@@ -98,7 +92,7 @@ export class StoreAdmission {
   /** Lets a doubtful call run, or refuses it. Returns true if it has to wait longer. */
   #review(call: IncomingCall, { deadline, id }: DoubtfulCall): boolean {
     const { missed } = this.#client;
-    const nowMs = monotonicNow(this.#clock);
+    const nowMs = monotonicNow(this.#client.clock);
     if (!call.isHeld) return false;
     const slot = this.#slotOf(id);
     const activation = slot instanceof Activation ? slot : undefined;

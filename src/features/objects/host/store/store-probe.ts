@@ -27,19 +27,21 @@ const TRIAL_MS = { first: 10_000, last: 3_600_000 } as const;
 const NO_ANSWER =
   "The store of an object type has never answered this node, so it leaves the objects to hosts whose store works. Check the store's address, login and permissions.";
 
-interface StoreProbeOptions {
+export interface StoreCheckOptions {
   readonly cluster: Cluster;
   readonly type: string;
   readonly client: StoreClient;
   /** Aborts when the host has left. */
   readonly signal: AbortSignal;
-  /** True if the type has another host. */
+  onChanged(): void;
+}
+
+interface StoreProbeOptions extends StoreCheckOptions {
   hasPeer(): boolean;
   /** True if another host, whose store has answered, can take the shards. */
   hasWorkingPeer(): boolean;
   /** True if such a host's store has answered a claim of the probe's key. */
   peerTakesKey(): boolean;
-  onChanged(): void;
 }
 
 /**

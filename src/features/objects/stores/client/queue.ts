@@ -2,9 +2,9 @@ import { type Linked, LinkedList } from "../../../../kernel/collections/linked-l
 import { ByteBudget } from "../../../../kernel/memory/byte-budget.ts";
 import { type Gauges, sumOf } from "../../../../kernel/telemetry/gauges.ts";
 import { type Clock, monotonicNow } from "../../../../kernel/time/clock.ts";
+import { isDamage } from "../damage.ts";
 import { STORE_TIMEOUT_MS, transferMs } from "../deadline.ts";
 import { StoreBacklog, type StoreJob, type WaitingJob } from "./backlog.ts";
-import { FailureStreak } from "./failure-streak.ts";
 import type { StoreProgress } from "./progress.ts";
 import { StoreRate } from "./rate.ts";
 import { type StoreResult, startRequest } from "./send-to-store.ts";
@@ -32,15 +32,34 @@ interface Slot extends Linked<Slot> {
   readonly order: number;
   readonly bytes: number;
   readonly sentAtMs: number;
+  /** When the request was queued and sent, excluding this node's event loop lag. */
+  readonly sinceMs: number;
+  readonly beganMs: number;
+  readonly load: Load;
   /** When to free the slot. Set only if the request was rejected. */
   freeAtMs: number | undefined;
 }
 
-/** When a request was queued and sent, excluding this node's event loop lag. */
-interface Timing {
-  readonly sinceMs: number;
-  readonly beganMs: number;
-  readonly load: Load;
+/** Counts the requests of one kind that have failed since the store last answered one. */
+export class FailureStreak {
+  times = 0;
+  last: unknown;
+  /** When the last one failed, on the monotonic clock. */
+  atMs = 0;
+
+  record(result: StoreResult<unknown>, nowMs: number): void {
+    if ("answer" in result || isDamage(result.failure)) this.clear();
+    else {
+      this.times += 1;
+      this.last = result.failure;
+      this.atMs = nowMs;
+    }
+  }
+
+  clear(): void {
+    this.times = 0;
+    this.last = undefined;
+  }
 }
 
 /** Limits the concurrent requests of one kind (loads, saves or alarm searches) to one store, and queues the rest. */
@@ -74,7 +93,6 @@ export class StoreQueue {
     this.#backlog = new StoreBacklog(this.#bytes, storeBytes / storeRequests);
   }
 
-  /** The latency of a request that does not have to wait. */
   get baseMs(): number {
     return this.#window.baseMs;
   }
@@ -99,7 +117,6 @@ export class StoreQueue {
     return Math.max(0, (this.#backlog.ahead(position) + this.#slots.size + 1) / perMs - this.baseMs);
   }
 
-  /** Restores the priority of a deferred request, because a caller is waiting for it again. */
   resume(job: StoreJob<unknown>): void {
     this.#backlog.resume(job);
   }
@@ -148,8 +165,7 @@ export class StoreQueue {
     }
   }
 
-  #send(waiting: WaitingJob, sentAtMs: number): void {
-    const { job, resolve } = waiting;
+  #send({ job, resolve, sinceMs }: WaitingJob, sentAtMs: number): void {
     const progress = this.#progress;
     const slot: Slot = {
       older: undefined,
@@ -158,21 +174,22 @@ export class StoreQueue {
       order: progress.next(),
       bytes: job.bytes(),
       sentAtMs,
+      sinceMs,
+      beganMs: this.#withoutLag(sentAtMs),
+      load: { own: this.#slots.size + 1, all: progress.inFlight + 1 },
       freeAtMs: undefined,
     };
     this.#slots.push(slot);
     this.#bytes.take(this.#backlog.chargedBytes(slot.bytes));
     this.#sentAtMs = sentAtMs;
     progress.inFlight += 1;
-    const load = { own: this.#slots.size, all: progress.inFlight };
-    const beganMs = this.#withoutLag(sentAtMs);
     const stalledMs = (): number => this.#nowMs() - progress.lastBeforeMs(slot.order);
     startRequest(this.#clock, job.timeoutMs(), job, stalledMs, (result) => {
       const nowMs = this.#nowMs();
       // Resolve before sending more requests, because a late reply may make them unnecessary.
       resolve(result);
       this.failures.record(result, nowMs);
-      if ("answer" in result) this.#answered(slot, { beganMs, load, sinceMs: waiting.sinceMs }, nowMs);
+      if ("answer" in result) this.#answered(slot, nowMs);
       else if (result.late === undefined) this.#rejected(job, slot, nowMs);
       else {
         this.#expire(slot, nowMs);
@@ -185,7 +202,8 @@ export class StoreQueue {
     });
   }
 
-  #answered(slot: Slot, { beganMs, load, sinceMs }: Timing, nowMs: number): void {
+  #answered(slot: Slot, nowMs: number): void {
+    const { beganMs, load, sinceMs } = slot;
     const endedMs = this.#withoutLag(nowMs);
     const isBackedUp = this.#backlog.length > 0;
     this.#window.answered(endedMs - beganMs, load, isBackedUp ? this.#slots.size : 0);

@@ -28,7 +28,6 @@ export function saveTimeoutMs(timeouts: number, bytes: number): number {
   );
 }
 
-/** The result of one request. */
 export type StoreResult<T> =
   | { readonly answer: T }
   | {

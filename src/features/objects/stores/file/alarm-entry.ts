@@ -1,3 +1,4 @@
+import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import type { Mark } from "./mark.ts";
 
 /**
@@ -22,10 +23,7 @@ export function entriesByObject(names: readonly string[]): ReadonlyMap<string, r
   const objects = new Map<string, string[]>();
   for (const name of names) {
     const [, object] = ENTRY.exec(name) ?? [];
-    if (object === undefined) continue;
-    const entries = objects.get(object) ?? [];
-    entries.push(name);
-    objects.set(object, entries);
+    if (object !== undefined) getOrCreate(objects, object, () => []).push(name);
   }
   return objects;
 }

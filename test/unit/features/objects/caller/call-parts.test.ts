@@ -3,7 +3,7 @@ import { PidLookup } from "../../../../../src/features/objects/caller/pid-lookup
 import { UnhostedTypes } from "../../../../../src/features/objects/caller/unhosted-types.ts";
 import { callerFor } from "../../../../../src/features/objects/host/activation/outgoing-calls.ts";
 import { VALUE } from "../../../../../src/features/objects/messages.ts";
-import { FailureStreak } from "../../../../../src/features/objects/stores/client/failure-streak.ts";
+import { FailureStreak } from "../../../../../src/features/objects/stores/client/queue.ts";
 import { hookTurn, isForOnStop, type Turn } from "../../../../../src/features/objects/turn.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";
 

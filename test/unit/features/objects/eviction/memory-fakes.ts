@@ -1,5 +1,6 @@
 import { ObjectCounts } from "../../../../../src/features/objects/counts.ts";
-import { type Evictable, ObjectMemory } from "../../../../../src/features/objects/eviction/object-memory.ts";
+import type { Evictable } from "../../../../../src/features/objects/eviction/lru-list.ts";
+import { ObjectMemory } from "../../../../../src/features/objects/eviction/object-memory.ts";
 import type { ObjectStart } from "../../../../../src/features/objects/eviction/waiting-starts.ts";
 import { ByteBudget } from "../../../../../src/kernel/memory/byte-budget.ts";
 import type { MemoryGauge } from "../../../../../src/kernel/memory/memory-gauge.ts";

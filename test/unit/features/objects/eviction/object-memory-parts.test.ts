@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { ObjectCounts } from "../../../../../src/features/objects/counts.ts";
-import { LruList } from "../../../../../src/features/objects/eviction/lru-list.ts";
-import type { Evictable } from "../../../../../src/features/objects/eviction/object-memory.ts";
+import { type Evictable, LruList } from "../../../../../src/features/objects/eviction/lru-list.ts";
 import { StopWindow } from "../../../../../src/features/objects/eviction/stop-window.ts";
 import { ViewedObjects } from "../../../../../src/features/objects/eviction/viewed-objects.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";
@@ -10,14 +9,14 @@ import { type FakeObject, fakeObject, LIMIT, no, SIZE, yes } from "./memory-fake
 describe("the list of least recently used objects", () => {
   /** The entries are told apart by their sizes: 1, 2 and 4. */
   function setUp() {
-    const list = new LruList<Evictable>();
+    const list = new LruList();
     const entryOf = (bytes: number): Evictable => fakeObject(no, { bytes });
     const entries = { oldest: entryOf(1), middle: entryOf(2), newest: entryOf(4) };
     for (const entry of Object.values(entries)) list.push(entry);
     return { entries, list };
   }
 
-  function expectSizes(list: LruList<Evictable>, sizes: readonly number[]): void {
+  function expectSizes(list: LruList, sizes: readonly number[]): void {
     const walk = (entry: Evictable | undefined, link: "older" | "newer"): number[] =>
       entry === undefined ? [] : [entry.bytes, ...walk(entry[link], link)];
     expect([walk(list.oldest, "newer"), walk(list.newest, "older").reverse()]).toEqual([sizes, sizes]);
@@ -48,7 +47,7 @@ describe("the list of least recently used objects", () => {
 
   test("adding an entry to a second LRU list removes it from the first", () => {
     const { entries, list } = setUp();
-    const other = new LruList<Evictable>();
+    const other = new LruList();
     for (const entry of [entries.middle, entries.newest, entries.oldest]) other.push(entry);
     expectSizes(list, []);
     expectSizes(other, [2, 4, 1]);

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { ObjectCounts } from "../../../../../src/features/objects/counts.ts";
-import { type Evictable, ObjectMemory } from "../../../../../src/features/objects/eviction/object-memory.ts";
+import type { Evictable } from "../../../../../src/features/objects/eviction/lru-list.ts";
+import { ObjectMemory } from "../../../../../src/features/objects/eviction/object-memory.ts";
 import { StopWindow } from "../../../../../src/features/objects/eviction/stop-window.ts";
 import type { ObjectStart } from "../../../../../src/features/objects/eviction/waiting-starts.ts";
 import { ByteBudget } from "../../../../../src/kernel/memory/byte-budget.ts";

@@ -9,7 +9,7 @@ export const hang = (): Promise<never> => new Promise(() => undefined);
 
 /** A member of a host group, on the node of the same name. By default it takes shards and owns none. */
 export function hostView(name: string, meta: Partial<HostMeta> = {}): HostView {
-  const all = { shards: bitsOf([]), deployment: 0, isAble: true, ...meta };
+  const all = { shards: bitsOf([]), deployment: 0, strict: false, isStored: false, isAble: true, ...meta };
   return { pid: name, node: name, name, meta: all } as HostView;
 }
 

@@ -1,6 +1,6 @@
 import type { Cluster, HostView } from "../../../../../src/features/objects/cluster.ts";
 import type { HostMeta } from "../../../../../src/features/objects/host-meta.ts";
-import { FULL, type StateChunk, VALUE } from "../../../../../src/features/objects/messages.ts";
+import { FULL, type HostRequest, type STATES, VALUE } from "../../../../../src/features/objects/messages.ts";
 import { bitsOf } from "../../../../../src/features/objects/shards.ts";
 import type { StateReply, StateRequest } from "../../../../../src/features/objects/states/protocol.ts";
 import { TypeStates } from "../../../../../src/features/objects/states/states.ts";
@@ -10,6 +10,8 @@ import { pack, unpack } from "../../../../../src/kernel/values/msgpack.ts";
 import { Failures } from "../../../../../src/runtime/calls/caller-stacks.ts";
 import { Shells } from "../../../../support/clusters/shells.ts";
 import { failureOf } from "../cluster.ts";
+
+export type StateChunk = Extract<HostRequest, { 0: typeof STATES }>;
 
 export const MIB = 1_048_576;
 
@@ -33,7 +35,7 @@ export function hostOf(
     stateVersion: 1,
     ...fields,
   };
-  return { name, node: nodeOf(name), pid: pidOf(name), meta };
+  return { name, node: nodeOf(name), pid: pidOf(name), meta } as HostView;
 }
 
 type Reply = StateReply | "no room" | Error;

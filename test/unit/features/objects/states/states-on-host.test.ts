@@ -10,7 +10,7 @@ import { SeededRandom } from "../../../../../src/kernel/random.ts";
 import { pack, unpack } from "../../../../../src/kernel/values/msgpack.ts";
 import type { Envelope } from "../../../../../src/kernel/values/value.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";
-import { done, MIB, pidOf, settle } from "./states-fakes.ts";
+import { done, MIB, settle } from "./states-fakes.ts";
 
 const ID = { type: "cart", key: "k", shard: shardOf("cart", "k") };
 const AGAIN = { kind: "again", shard: ID.shard };
@@ -27,9 +27,8 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
     cluster: { core: { clock, message: { bytes: MIB }, outbox: { maxBodyBytes: MIB } }, memory },
     definition: { onAlarm: (() => undefined) as unknown },
     store: store && new StoreClient(store as ObjectStore, clock, new SeededRandom("1"), limits),
-    ownsShard: () => is.owner,
-    accepts: () => is.accepting,
-    tokenOf: () => 9n,
+    ownership: { owns: () => is.owner, tokenOf: () => 9n },
+    closer: { accepts: () => is.accepting },
     searchAlarms() {},
     deactivate: vi.fn(),
   };
@@ -192,9 +191,8 @@ function serve(store?: Parameters<typeof fakeHost>[0], otherOwner?: string) {
     ...fake.host,
     table,
     type: "cart",
-    process: { pid: pidOf("a") },
-    ownership: { owns: () => fake.is.owner, acquire },
-    placement: { otherOwnerOf: () => otherOwner },
+    ownership: { ...fake.host.ownership, acquire },
+    isOwnedElsewhere: () => otherOwner !== undefined,
   } as never);
   const ask = async (request: object): Promise<unknown> => {
     const bytes = pack(request);

@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { StoreRequest } from "../../../../../src/features/objects/store.ts";
 import { CachedCheck } from "../../../../../src/features/objects/stores/cached-check.ts";
-import { FailureStreak } from "../../../../../src/features/objects/stores/client/failure-streak.ts";
 import { LateReply } from "../../../../../src/features/objects/stores/client/late-reply.ts";
+import { FailureStreak } from "../../../../../src/features/objects/stores/client/queue.ts";
 import {
   readClaim,
   readDue,
@@ -12,8 +12,7 @@ import {
 import { sendInSpan, sendToStore } from "../../../../../src/features/objects/stores/client/send-to-store.ts";
 import { StoreDeadline, StoreTimeoutError } from "../../../../../src/features/objects/stores/deadline.ts";
 import { hasPrefix } from "../../../../../src/features/objects/stores/id.ts";
-import { memoryObjects } from "../../../../../src/features/objects/stores/memory.ts";
-import { KeyOrder } from "../../../../../src/features/objects/stores/memory-key-order.ts";
+import { KeyOrder, memoryObjects } from "../../../../../src/features/objects/stores/memory.ts";
 import { withDeadline, withRequest } from "../../../../../src/features/objects/stores/request.ts";
 import { spanOf } from "../../../../../src/kernel/telemetry/span-context.ts";
 import { VirtualClock } from "../../../../../src/testing/virtual-clock.ts";

@@ -110,10 +110,11 @@ export function callOf(run: (self: Self<unknown>) => unknown, parts: Partial<Tur
 
 /** Starts one object on a fake host. Without a record, the object is new and its state is 0. */
 export async function activate(parts: Partial<AnyDefinition> = {}, record?: ObjectRecord, isStored = true) {
-  const cluster = fakeCluster();
   const store = scriptStore();
   const warnings: string[] = [];
   const process = { pid: "pid", exit: vi.fn() };
+  const log = { warn: (_details: object, message: string) => warnings.push(message) };
+  const cluster = { ...fakeCluster(), log, spawn: vi.fn(() => process) };
   const definition = { state: () => 0, calls: {}, ...parts };
   const host = {
     cluster,
@@ -123,16 +124,14 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     runningTurns: 0,
     observer: {
       hook: (_id: object, turn: Turn) => turn,
-      warn: (_id: object, message: string) => warnings.push(message),
       starterOf: () => undefined,
       startSave: () => undefined,
       takeSaves: () => [],
       metrics: { saveLatency: { record: vi.fn() } },
     },
-    spawn: vi.fn(() => process),
     probe: vi.fn(async () => undefined),
-    owns: (): boolean => true,
-    isClosing: (): boolean => false,
+    ownership: { owns: (): boolean => true },
+    closer: { isClosing: (): boolean => false },
     deactivate: vi.fn(),
   };
   const loaded = await loadState(definition, ID.key, record, (_, hook) => hook());

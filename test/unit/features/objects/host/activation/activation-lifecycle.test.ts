@@ -28,17 +28,17 @@ test.each<[string, (stage: Stage) => unknown, object]>([
   [
     "has a queued call is not idle",
     ({ call }) => call(hang, { isHeld: true }),
-    { isIdle: false, isQuiet: false, waiting: 1 },
+    { isIdle: false, isQuiet: false, turns: { length: 1 } },
   ],
   [
     "has a reply waiting for a save is not idle",
     ({ call }) => call(setTo(2)),
-    { isIdle: false, isQuiet: true, isSettled: false, waiting: 1 },
+    { isIdle: false, isQuiet: true, isSettled: false, saver: { waiting: 1 } },
   ],
   [
     "has an unsaved change is not idle",
     ({ activation }) => activation.saver.change(recordOf(2)),
-    { isIdle: false, waiting: 0 },
+    { isIdle: false, isQuiet: true, saver: { waiting: 0 } },
   ],
   [
     "is watched is not idle",
@@ -57,7 +57,7 @@ test.each<[string, (stage: Stage) => unknown, object]>([
   ],
   [
     "runs on a shard's former owner is no longer the current instance",
-    ({ host }) => Object.assign(host, { owns: () => false }),
+    ({ host }) => Object.assign(host.ownership, { owns: () => false }),
     { isCurrent: false },
   ],
 ])("an object that %s", async (_label, prepare, expected) => {
@@ -89,7 +89,7 @@ test("a due alarm does not protect an object from eviction if it has no onAlarm 
 
 test("an object does not run a call after its node has lost the shard", async () => {
   const { activation, call, host } = await activate({}, recordOf(1));
-  host.owns = () => false;
+  host.ownership.owns = () => false;
   expect([call(setTo(2)), activation.turns.length, host.deactivate.mock.calls[0]?.[1]]).toEqual([
     [],
     1,

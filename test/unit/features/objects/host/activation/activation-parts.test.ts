@@ -60,11 +60,13 @@ test.each([
 function setUpAlarm() {
   const clock = new VirtualClock();
   const rung: number[] = [];
-  const alarm = new ObjectAlarm({ clock, onAlarm: () => rung.push(clock.now().monotonicMs) }, undefined);
+  const alarm = new ObjectAlarm(
+    { clock, onAlarm: () => rung.push(clock.now().monotonicMs), warn() {} },
+    undefined,
+  );
   const turn = alarm.turn(
     () => "ran",
     () => true,
-    () => undefined,
   );
   return { alarm, clock, rung, startMs: clock.now().wallMs, turn };
 }

@@ -58,8 +58,8 @@ test.each(["loses the shard", "has stopped saving", "stops", "has its save refus
   async (event) => {
     const { activation, ask, host, pass, queued, reads, reply } = await setUpWatches();
     const replies = ask(CONFIRM);
-    if (event === "loses the shard") host.owns = () => false;
-    if (event === "has stopped saving") activation.saver.end();
+    if (event === "loses the shard") host.ownership.owns = () => false;
+    if (event === "has stopped saving") activation.saver.abandon(false);
     if (event === "stops") reads.close();
     await pass(500);
     if (event === "has its save refused") await reply({ answer: "superseded" });

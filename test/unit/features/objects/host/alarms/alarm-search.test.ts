@@ -47,10 +47,10 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   const search = new AlarmSearch(
     {
       clock: shells.clock,
-      assigned: new Set(ALL),
+      ownership: { assigned: new Set(ALL) },
       ownerOf: () => undefined,
       wake: (shard) => void seen.woken.add(shard),
-      beforeSearch() {
+      checkRejoins() {
         seen.polls += 1;
       },
       onAlarmSearchFailed: (error) => void seen.errors.push(String(error)),

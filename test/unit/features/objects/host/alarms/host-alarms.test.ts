@@ -23,7 +23,7 @@ function startSearch(hasIndex = false) {
   const dueShards = vi.fn(() => slowly([1, 2]));
   const owner = {
     clock,
-    assigned: new Set([1, 2]),
+    ownership: { assigned: new Set([1, 2]) },
     ownerOf: vi.fn(),
     wake: vi.fn(),
     onAlarmSearchFailed: vi.fn(),
@@ -52,9 +52,9 @@ test("a shard's alarms are read again after it gets a new owner, is assigned bac
   expect(await read(2_500)).toEqual([1, 2]);
   owner.ownerOf.mockImplementation((shard) => (shard === 2 ? "next" : undefined));
   expect(await read(2_000)).toEqual([2]);
-  owner.assigned.delete(1);
+  owner.ownership.assigned.delete(1);
   expect(await read(1_000)).toEqual([]);
-  owner.assigned.add(1);
+  owner.ownership.assigned.add(1);
   expect(await read(1_000)).toEqual([1]);
   search.invalidate(2);
   expect([await read(1_000), dueShards.mock.calls.length]).toEqual([[2], 1]);
@@ -64,7 +64,7 @@ test("alarm polling starts no objects and retries no reads for shards that were 
   const { due, owner, read } = startSearch();
   due.mockRejectedValueOnce(new Error("no"));
   await read(1_010);
-  owner.assigned.clear();
+  owner.ownership.assigned.clear();
   expect([await read(3_000), owner.wake.mock.calls]).toEqual([[], []]);
 });
 
@@ -96,7 +96,7 @@ test("alarm polling does not repeat a store request that is still unanswered", a
 
 test("the timeout for reading a shard's alarms doubles after a timeout, but not after an error", async () => {
   const { due, owner, shells } = startSearch();
-  owner.assigned.delete(2);
+  owner.ownership.assigned.delete(2);
   due.mockImplementation(hang).mockRejectedValueOnce(new Error("no"));
   await shells.run(20_000);
   const timeouts = [5_000, 5_000, 10_000, 20_000].map((timeoutMs) => ({ timeoutMs }));

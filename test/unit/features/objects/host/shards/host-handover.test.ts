@@ -123,7 +123,7 @@ test("a handed-over state that is never used expires after idleMs, unless its sh
   const host = {
     cluster: { core: { clock } },
     definition: { idleMs: 100 },
-    isClosing: (shard: number) => closing.has(shard),
+    closer: { isClosing: (shard: number) => closing.has(shard) },
   };
   for (const shard of [1, 2]) handed.set(shard, "a", [RECORD], 0);
   new IdleSweeper(host as never, { size: 0, handed, activations: () => [], activationsIn: () => [] }).start();

@@ -38,9 +38,10 @@ function setUp(definition: object = {}, store?: object, peers: HostView[] = []) 
   };
   const [ended, exited] = [new AbortController(), deferred<void>()];
   const process = { pid: "self", signal: ended.signal, exited: exited.promise };
-  const host = { cluster, owned: [] as number[], isWithdrawn: (shard: number) => shard === 2 };
   const settings = { type: "t", definition, deployment: 4, store: store && clientOf(store, clock) };
-  const membership = new HostMembership(host as never, settings as never, process as never);
+  const closer = { isWithdrawn: (shard: number) => shard === 2 };
+  const host = { ...settings, cluster, ownership: { owned: [] as number[] }, closer };
+  const membership = new HostMembership(host as never, process as never);
   membership.join();
   const exit = (): void => {
     ended.abort();
@@ -59,7 +60,7 @@ test("a host publishes its shard changes in 2 ms batches, and omits shards that 
     { deployment: 4, stateVersion: 3, hasTogether: true, strict: false, isStored: false, hasServed: false },
   ]);
   for (const [index, owned] of [[1, 2], []].entries()) {
-    host.owned = owned;
+    host.ownership.owned = owned;
     membership.publishSoon();
     shells.clock.advanceBy(1);
     membership.publishSoon();

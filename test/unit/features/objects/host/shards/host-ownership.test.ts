@@ -128,7 +128,7 @@ test("a host releases a shard even if unregistering its ownership fails because 
   names.unregister.mockRejectedValue(new Error("stopped"));
   acquire(1);
   await after(0);
-  const left = ownership.leave("drained");
+  const left = ownership.leave();
   expect([await after(50), close.mock.calls]).toEqual([
     ["released", "changed"],
     [[1, "drained", true, undefined]],
@@ -148,7 +148,7 @@ test.each([
     cluster.core.roundTrips.longestMs = longestMs;
     for (const shard of ALL) acquire(shard);
     await after(0);
-    void ownership.leave("drained");
+    void ownership.leave();
     expect(close).toHaveBeenCalledTimes(moves);
   },
 );

@@ -45,7 +45,7 @@ function setUp(parts: object = {}) {
   const host = {
     cluster: { core: { clock, drainDeadline } },
     table,
-    onWithdrawn: vi.fn(),
+    membership: { publishSoon: vi.fn() },
     isStoppingAll: false,
     moveWaitMs: 0,
     ...parts,
@@ -73,7 +73,7 @@ test.each([
   expect(flags()).toEqual([true, false, false]);
   expect(await closed).toEqual([["a", "state"]]);
   expect([await accepted(0), flags(), closer.isClosing(2)]).toEqual(["", [true, true, isVoluntary], false]);
-  expect([host.onWithdrawn.mock.calls, table.close.mock.calls]).toEqual([[[]], [[1, "moved"]]]);
+  expect([host.membership.publishSoon.mock.calls, table.close.mock.calls]).toEqual([[[]], [[1, "moved"]]]);
   closer.released(1);
   expect([await accepted(0), flags()]).toEqual([ALL, [false, false, false]]);
 });
@@ -97,7 +97,7 @@ test("a shard resumes serving calls if slow objects delay its move by more than 
 
 test.each([
   ["another node already owns it", {}, false],
-  ["its store has never answered", { awaitsStore: true }, true],
+  ["its store has never answered", { membership: { awaitsStore: true, publishSoon() {} } }, true],
 ])(
   "a shard whose move is delayed accepts only object-to-object calls if %s",
   async (_, parts, isVoluntary) => {

@@ -112,7 +112,7 @@ test("an overloaded node keeps retrying to release its ownership of a shard", as
   };
   acquire(1);
   await shells.run(1);
-  await shells.until(ownership.leave("drained"));
+  await shells.until(ownership.leave());
   expect([tries, ownership.owned]).toEqual([3, []]);
 });
 

@@ -88,7 +88,7 @@ function holdCall() {
     refuse: vi.fn(),
   };
   const request = Object.setPrototypeOf(call, IncomingCall.prototype);
-  new StoreAdmission(client as never, clock, () => starting).refuses(ID, request, undefined);
+  new StoreAdmission({ ...client, clock } as never, () => starting).refuses(ID, request, undefined);
   starting.turns.push(request);
   return { call, client, clock, starting };
 }

@@ -29,7 +29,7 @@ function setUp() {
     saver: { saved: 0 as number | undefined, latest: 0, extendDeadline: vi.fn() },
   };
   const activation: Activation = Object.setPrototypeOf(object, Activation.prototype);
-  const admission = new StoreAdmission(client as never, clock, () => activation);
+  const admission = new StoreAdmission(Object.assign(client, { clock }) as never, () => activation);
   const send = (name = "add") => {
     const call = {
       name,

@@ -99,9 +99,14 @@ export const GROUPS: readonly Mutant[] = [
         find: "link(list, list.last, entry);",
         replace: "link(list, list.size === 1 ? undefined : list.last, entry);",
       },
+      // In an array of the counted size, the lost member would leave a hole, which throws before any check sees it.
+      {
+        file: "src/groups/group.ts",
+        find: "new Array<Entry>(only === undefined ? this.size : this.countOn(only))",
+        replace: "[]",
+      },
     ],
-    // The list of members is allocated by their count, so the lost one leaves a hole that its reader trips over.
-    detectedBy: ["no machine throws"],
+    detectedBy: [CONSISTENT_READS_RULE, JOIN_COUNT_RULE],
     seeds: 140,
   },
   {

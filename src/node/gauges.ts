@@ -4,7 +4,7 @@ import type { WatchQuota } from "../runtime/watches/event-streams.ts";
 import type { NodeParts } from "./assemble-node.ts";
 
 /** Reads the gauges of a node. Parts that are made later, such as topics and object types, expose their own. */
-export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodeParts, gauges: Gauges): void {
+export function readNodeGauges({ core, inbox, leases, monitors }: NodeParts, gauges: Gauges): void {
   const { calls, counts, machine, processes, waits } = core;
   for (const part of [machine, inbox, monitors, leases, core.outbox, core.requests, ...processes.all()])
     part?.readGauges(gauges);
@@ -20,7 +20,7 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
     pendingCalls: calls.size,
     pendingRequests: waits.size,
     abortCallbacks: waits.aborts.size,
-    awaitingNames: scopes.awaitingNames,
+    awaitingNames: counts.awaitingNames,
     subscriptions: counts.subscriptions,
     singletons: counts.singletons,
     singletonsRunning: counts.singletonsRunning,

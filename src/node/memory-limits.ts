@@ -6,24 +6,9 @@ import { WatchBudget } from "../runtime/watches/watch-budget.ts";
 import type { Limits, NodeSettings } from "./options.ts";
 
 /** The limits of a node whose defaults apply only when memory is short. */
-export interface NodeMemory {
-  readonly mailbox: MemoryLimit;
-  readonly inbound: InboundBudget;
-  /** For other nodes' name operations that run on this node. */
-  readonly served: ByteBudget;
-  readonly pending: ByteBudget;
-  readonly tables: ByteBudget;
-  readonly objects: ByteBudget;
-  /** Its default does not grow, because sources would fill any amount. */
-  readonly streams: ByteBudget;
-  readonly watches: WatchBudget;
-}
+export type NodeMemory = Readonly<ReturnType<typeof makeNodeMemory>>;
 
-export function makeNodeMemory(
-  { givenLimits, limits }: NodeSettings,
-  source: MemorySource,
-  clock: Clock,
-): NodeMemory {
+export function makeNodeMemory({ givenLimits, limits }: NodeSettings, source: MemorySource, clock: Clock) {
   const gauge = new MemoryGauge(source);
   const gaugeOf = (limit: keyof Limits): MemoryGauge | undefined =>
     givenLimits.has(limit) ? undefined : gauge;
@@ -32,10 +17,12 @@ export function makeNodeMemory(
   return {
     mailbox: new MemoryLimit("mailboxBytes", limits.mailboxBytes, gaugeOf("mailboxBytes")),
     inbound: new InboundBudget("inboundBytes", limits.inboundBytes, gaugeOf("inboundBytes")),
+    /** For other nodes' name operations that run on this node. */
     served: budget("inboundBytes"),
     pending: budget("pendingBytes"),
     tables: budget("tableBytes"),
     objects: budget("objectBytes"),
+    /** Its default does not grow, because sources would fill any amount. */
     streams: new ByteBudget("streamBytes", limits.streamBytes),
     watches: new WatchBudget(limits.watchBytes, clock, gaugeOf("watchBytes")),
   };

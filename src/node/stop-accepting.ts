@@ -31,12 +31,12 @@ export async function leaveAllGroups(parts: NodeParts, pollUntil: PollUntil): Pr
 
 /** Closes users' processes to other nodes, and gives up their groups and names. */
 export async function stopAccepting(parts: NodeParts, pollUntil: PollUntil): Promise<void> {
-  const { machine, processes, self } = parts.core;
+  const { machine, processes } = parts.core;
   await leaveAllGroups(parts, pollUntil);
   processes.acceptsRemote = false;
   void pollUntil(() => !parts.leases?.offer((pid) => isIdle(processes.find(pid))), OFFER.everyMs);
   const holders = new Set(processes.all().filter(isReceiver));
-  const hasSuccessor = () => machine.nodes().some(({ id }) => id !== self && !machine.isLeaving(id));
+  const hasSuccessor = () => machine.peers().some(({ id }) => !machine.isLeaving(id));
   await pollUntil(() => hasSuccessor() && takeSome(holders, (each) => releaseNames(parts, each), isIdle));
 }
 

@@ -1,5 +1,4 @@
-import { InvariantError, LimitExceededError } from "../kernel/errors/errors.ts";
-import type { NodeId } from "../kernel/ids.ts";
+import { InvariantError, LimitExceededError, TimeoutError } from "../kernel/errors/errors.ts";
 import type { Gauges } from "../kernel/telemetry/gauges.ts";
 import { type Clock, monotonicNow } from "../kernel/time/clock.ts";
 import { Value } from "../kernel/values/value.ts";
@@ -99,8 +98,8 @@ class Request extends Wait<SuccessAnswer> implements Queueable {
     if (this.#hasBegun) this.#context.machineDriver.feed({ kind: "abandon", request: this.id });
   }
 
-  protected override lagging(): readonly NodeId[] {
-    return this.#context.machine.lagging(this.id);
+  protected override timeoutError(operation: string, timeoutMs: number): TimeoutError {
+    return new TimeoutError(operation, timeoutMs, this.#context.machine.lagging(this.id));
   }
 }
 

@@ -124,12 +124,12 @@ export class TimeSkipper implements SearchHints {
   #isSteady(nodes: readonly ClusterNode[]): boolean {
     const seen = { poll: "", leaseChange: "" };
     for (const node of nodes) {
-      const { core, leases, scopes } = partsOf(node);
+      const { core, leases } = partsOf(node);
       const { granted, lost, reached, released, waiting = 0 } = leases?.stats() ?? {};
       const { logs, tables } = core.machine.budgets;
       // A request may depend on a retry in the background, unless it waits for the holder of a name.
-      if (core.waits.size > scopes.awaitingNames + waiting) return false;
-      seen.poll += `${[tables.used, logs.tails.used, scopes.awaitingNames]};`;
+      if (core.waits.size > core.counts.awaitingNames + waiting) return false;
+      seen.poll += `${[tables.used, logs.tails.used, core.counts.awaitingNames]};`;
       seen.leaseChange += `${[granted, lost, reached, released, waiting]};`;
     }
     for (const kind of ["poll", "leaseChange"] as const)

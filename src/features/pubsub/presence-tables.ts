@@ -133,7 +133,6 @@ class TopicTable implements Watcher<MemberEvent> {
     this.streams = new EventStreams<PresenceEvent>({
       copy: copyPresenceEvent,
       quota: core.watchQuota,
-      watchQueue: core.limits.watchQueue,
       // The state as of the last emitted diff. Pending changes reach this reader in the next diff, like all other readers.
       snapshot: (kind) => ({ kind, presences: this.#changes.tableBefore(this.table).presences }),
       onInterest: (watched) => {

@@ -1,7 +1,7 @@
 import type { BusConnection } from "../../bus/port.ts";
 import { LAG_REPORT_TTL_MS } from "../../monitor/limits.ts";
-import type { DetectionTimes } from "../../monitor/settings.ts";
-import { Deadline, type Deadlines } from "../../runtime/scheduling/deadlines.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
+import type { NodeCore } from "../core.ts";
 
 /**
  * Pings the node's own bus server when a peer is suspected. If the server or the path to it has stalled, all peers are silent
@@ -13,20 +13,15 @@ export class ServerCheck {
   readonly #overdueAfterMs: number;
   readonly #overdue: Deadline;
 
-  /** @param onStalled called repeatedly while the server does not reply, with the silence that this excuses */
-  constructor(
-    connection: BusConnection,
-    deadlines: Deadlines,
-    { busGraceMs, deadAfterMs, heartbeatMs, suspectAfterMs }: DetectionTimes,
-    onStalled: (lagMs: number) => void,
-  ) {
+  constructor({ connection, deadlines, failureDetection, machineDriver }: NodeCore) {
+    const { busGraceMs, deadAfterMs, heartbeatMs, suspectAfterMs } = failureDetection;
     this.#connection = connection;
     this.#overdueAfterMs = (deadAfterMs - suspectAfterMs) / 2;
     // One heartbeat interval may have passed before the stall, and one passes after it if heartbeats were lost.
     const lagMs = busGraceMs + 2 * heartbeatMs - deadAfterMs;
     this.#overdue = new Deadline(deadlines, () => {
       this.#overdue.set(LAG_REPORT_TTL_MS / 4);
-      if (lagMs > 0) onStalled(lagMs);
+      if (lagMs > 0) machineDriver.feed({ kind: "busLagging", lagMs });
     });
   }
 

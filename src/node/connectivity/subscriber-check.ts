@@ -19,11 +19,11 @@ export class SubscriberCheck {
   #foundNone = false;
   #isConclusive = false;
 
-  constructor({ connection, deadlines, subjects }: NodeCore, listenAfterMs: number) {
+  constructor({ connection, deadlines, failureDetection, subjects }: NodeCore) {
     this.#connection = connection;
     this.#pattern = Subjects.withAnySender(subjects.all);
     this.#listenTimer = new Deadline(deadlines, () => connection.subscribe(this.#pattern));
-    this.#listenTimer.set(listenAfterMs);
+    this.#listenTimer.set(failureDetection.deadAfterMs / 2);
     connection.probe(subjects.all);
   }
 

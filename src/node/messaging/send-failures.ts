@@ -6,16 +6,13 @@ import {
 } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import { isPid, type NodeId } from "../../kernel/ids.ts";
-import type { Logger } from "../../kernel/logging/logger.ts";
 import { runCaught } from "../../kernel/user-code.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import { briefTraceOf, UNSENDABLE_ERROR, unsentReplyError } from "../../runtime/calls/reply.ts";
-import type { MessageCounts } from "../../runtime/telemetry/counts.ts";
 import { USER } from "../../wire/frame.ts";
 import { userMessages } from "../../wire/message-wire.ts";
 import { framingBytes } from "../../wire/outgoing-frame.ts";
 import type { NodeCore } from "../core.ts";
-import type { Refusal } from "../options.ts";
 
 const ADDRESSED_TO = " The message was for ";
 /** The paths of errors that are about the address or the options, to which the receiver adds nothing. */
@@ -52,45 +49,34 @@ export function failUnsent(
   return failures;
 }
 
-/** Handles errors of `send`, `publish` and topic broadcasts: throws them, or passes them to `onRefused`. */
-export class SendFailures {
-  readonly #onRefused: ((error: Refusal) => void) | undefined;
-  readonly #counts: MessageCounts;
-  readonly #logger: Logger;
-
-  constructor(onRefused: ((error: Refusal) => void) | undefined, counts: MessageCounts, logger: Logger) {
-    this.#onRefused = onRefused;
-    this.#counts = counts;
-    this.#logger = logger;
+/**
+ * Handles an error of `send`, `publish` or a topic broadcast.
+ *
+ * @param to the address as the caller gave it, `{ group, scope }` or `{ topic }`
+ * @throws the error, unless it is a refusal and the user has set `onRefused`
+ */
+export function handleSendFailure(
+  { counts, logger, onRefused }: NodeCore,
+  error: unknown,
+  to: unknown,
+): void {
+  // A schema or a getter of the message can throw an error that is frozen, or that belongs to another send.
+  if (error instanceof RollcallError && Object.isExtensible(error) && !error.message.includes(ADDRESSED_TO)) {
+    const isMisuse = error instanceof InvalidArgumentError && MISUSE_PATH.test(error.path);
+    const receiver = isMisuse ? undefined : describeReceiver(to);
+    if (receiver !== undefined)
+      error.message += `${error.message.endsWith(".") ? "" : "."}${ADDRESSED_TO}${receiver}.`;
+    // The frames of the encoder or the outbox can fill the original stack, which then lacks the caller's line.
+    Error.captureStackTrace(error, handleSendFailure);
   }
-
-  /**
-   * @param to the address as the caller gave it, `{ group, scope }` or `{ topic }`
-   * @throws the error, unless it is a refusal and the user has set `onRefused`
-   */
-  handle(error: unknown, to: unknown): void {
-    // A schema or a getter of the message can throw an error that is frozen, or that belongs to another send.
-    if (
-      error instanceof RollcallError &&
-      Object.isExtensible(error) &&
-      !error.message.includes(ADDRESSED_TO)
-    ) {
-      const isMisuse = error instanceof InvalidArgumentError && MISUSE_PATH.test(error.path);
-      const receiver = isMisuse ? undefined : describeReceiver(to);
-      if (receiver !== undefined)
-        error.message += `${error.message.endsWith(".") ? "" : "."}${ADDRESSED_TO}${receiver}.`;
-      // The frames of the encoder or the outbox can fill the original stack, which then lacks the caller's line.
-      Error.captureStackTrace(error, this.handle);
-    }
-    const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
-    if (this.#onRefused === undefined || !isRefusal) throw error;
-    this.#counts.refused += 1;
-    runCaught(
-      () => this.#onRefused?.(error),
-      // Only log it: rethrowing would crash a program that set `onRefused` to avoid exceptions.
-      (failure) => this.#logger.warn({ error: failure }, "The function onRefused threw an error."),
-    );
-  }
+  const isRefusal = error instanceof LimitExceededError || error instanceof BusClosedError;
+  if (onRefused === undefined || !isRefusal) throw error;
+  counts.messages.refused += 1;
+  runCaught(
+    () => onRefused(error),
+    // Only log it: rethrowing would crash a program that set `onRefused` to avoid exceptions.
+    (failure) => logger.warn({ error: failure }, "The function onRefused threw an error."),
+  );
 }
 
 /** Returns undefined for an invalid address, because a send can fail before it checks the address. */

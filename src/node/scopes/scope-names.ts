@@ -1,21 +1,22 @@
 import type { NameEvent } from "../../global/types.ts";
-import { InvalidArgumentError, NotLocalError } from "../../kernel/errors/errors.ts";
+import { InvalidArgumentError, NotLocalError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { checkNodeId, isPidOnNode, nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { isInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { checkText } from "../../kernel/validation/text.ts";
-import type { Value } from "../../kernel/values/value.ts";
+import { copyWithMeta, type Value } from "../../kernel/values/value.ts";
 import type { NameReader } from "../../machine/types.ts";
 import type { Registration, Resolver } from "../../resolve/types.ts";
-import { expectFlag, expectRegistration } from "../../runtime/machine-requests.ts";
+import { expectFlag, expectRegistration, memoryOfRequest } from "../../runtime/machine-requests.ts";
 import type { PidLike, Selector, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../../runtime/waiting/wait-options.ts";
-import { formatOperation, type WaitOptions } from "../../runtime/waiting/waits.ts";
-import { EventStreams } from "../../runtime/watches/event-streams.ts";
-import { checkOptions, type Method, toPid } from "../arguments.ts";
+import { formatOperation, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import { EventStreams, type Watcher } from "../../runtime/watches/event-streams.ts";
+import { checkChange, checkOptions, type Method, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
 import { copyNameEvent } from "../event-copies.ts";
 import { namesHandle } from "../handles/handles.ts";
+import { missingNameHint } from "../messaging/addressing.ts";
 import { runWaiting } from "../run-waiting.ts";
 import type {
   CountOptions,
@@ -25,7 +26,6 @@ import type {
   UnregisterOptions,
 } from "../types.ts";
 import { NameUpdates } from "./name-updates.ts";
-import { NameWait } from "./name-wait.ts";
 import { toPrefix, toWatched } from "./selectors.ts";
 import { encodeMeta } from "./table-capacity.ts";
 import { WaitingRegistrations } from "./waiting-registrations.ts";
@@ -42,7 +42,6 @@ export class ScopeNames implements Names {
   /** The open watches, which receive the state machine's name events. */
   readonly streams: EventStreams<NameEvent>;
   readonly #waiting: WaitingRegistrations;
-  readonly #holderWaits = { count: 0 };
   readonly #updates: NameUpdates;
 
   constructor(core: NodeCore, scope: string, reader: NameReader, onInterest: (watched: boolean) => void) {
@@ -52,7 +51,6 @@ export class ScopeNames implements Names {
     this.streams = new EventStreams<NameEvent>({
       copy: copyNameEvent,
       quota: core.watchQuota,
-      watchQueue: core.limits.watchQueue,
       snapshot: (kind, name, prefix) => ({ kind, registrations: this.#registrations(name, prefix) }),
       *resyncInSteps(prefix) {
         return { kind: "resync", registrations: yield* reader.listInSteps(prefix) };
@@ -85,11 +83,7 @@ export class ScopeNames implements Names {
     const { limits } = this.#core;
     this.#core.checkOpen();
     checkText(name, "name");
-    checkFunction(
-      change,
-      "change",
-      "a function that takes the current metadata and returns the new metadata",
-    );
+    checkChange(change);
     const wait = toWaitOptions("update", checkOptions(options, "update"), limits.registerMs, name);
     this.#waiting.endPause(name);
     return await this.#updates.run(name, change, wait);
@@ -149,10 +143,7 @@ export class ScopeNames implements Names {
       return (
         this.#reader.whereis(name) ??
         this.#core.requests.rejectIfFull() ??
-        this.streams.add(
-          name,
-          () => new NameWait(this.#core, this.streams, this.#scope, name, wait, this.#holderWaits),
-        ).promise
+        this.streams.add(name, () => new NameWait(this.#core, this.streams, this.#scope, name, wait)).promise
       );
     }) as Promise<Registration<Meta>>;
   }
@@ -241,11 +232,6 @@ export class ScopeNames implements Names {
     return answer;
   }
 
-  /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
-  static countWaiters(names: ScopeNames): number {
-    return names.#holderWaits.count + names.#waiting.size;
-  }
-
   #registerWhenFree(
     name: string,
     target: PidLike,
@@ -298,5 +284,46 @@ export class ScopeNames implements Names {
     if (name === undefined) return [...this.#reader.list(prefix)];
     const registration = this.#reader.whereis(name);
     return registration === undefined ? [] : [registration];
+  }
+}
+
+/** Waits until a name has a holder. */
+class NameWait extends Wait<Registration> implements Watcher<NameEvent> {
+  readonly #core: NodeCore;
+  readonly #streams: EventStreams<NameEvent>;
+  readonly #scope: string;
+  readonly #name: string;
+
+  constructor(
+    core: NodeCore,
+    streams: EventStreams<NameEvent>,
+    scope: string,
+    name: string,
+    wait: WaitOptions,
+  ) {
+    super(core.waits, wait);
+    this.chargeBytes(memoryOfRequest(name));
+    this.#core = core;
+    this.#scope = scope;
+    this.#streams = streams;
+    this.#name = name;
+    core.counts.awaitingNames += 1;
+  }
+
+  protected override timeoutError(operation: string, timeoutMs: number): TimeoutError {
+    return new TimeoutError(operation, timeoutMs, [], missingNameHint(this.#core, this.#name, this.#scope));
+  }
+
+  push(event: NameEvent): void {
+    if (event.kind === "registered" || event.kind === "updated")
+      this.resolve(copyWithMeta(event.registration));
+  }
+
+  /** Does nothing: when the node stops, it rejects this wait together with all other waits. */
+  end(): void {}
+
+  protected override onSettled(): void {
+    this.#core.counts.awaitingNames -= 1;
+    this.#streams.remove(this, this.#name);
   }
 }

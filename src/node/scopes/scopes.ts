@@ -22,43 +22,28 @@ class OpenScope implements Scope {
   readonly groups: ScopeGroups;
   /** The id by which the state machine refers to this scope's resolver. */
   readonly resolver: ResolverRef;
-  readonly #core: NodeCore;
-  #namesWatched = false;
-  #groupsWatched = false;
 
   constructor(core: NodeCore, scope: string, resolver: ResolverRef, strictNames: ScopeStrictNames) {
     const names = core.machine.names(scope);
     const groups = core.machine.groups(scope);
     if (names === undefined || groups === undefined)
       throw new InvariantError(`the machine has opened scope ${scope}`);
-    this.#core = core;
     this.scope = scope;
     this.resolver = resolver;
     this.strictNames = strictNames;
-    this.names = new ScopeNames(core, scope, names, (watched) => {
-      this.#namesWatched = watched;
-      this.#reportWatching();
-    });
-    this.groups = new ScopeGroups(core, scope, groups, (watched) => {
-      this.#groupsWatched = watched;
-      this.#reportWatching();
-    });
+    const watched = { names: false, groups: false };
+    const onInterest = (table: keyof typeof watched) => (isWatched: boolean) => {
+      watched[table] = isWatched;
+      core.machineDriver.feed({ kind: "watching", scope, ...watched });
+    };
+    this.names = new ScopeNames(core, scope, names, onInterest("names"));
+    this.groups = new ScopeGroups(core, scope, groups, onInterest("groups"));
   }
 
   close(error: RollcallError | undefined): void {
     this.names.streams.close(error);
     this.strictNames.streams.close(error);
     this.groups.streams.close(error);
-  }
-
-  #reportWatching(): void {
-    const { scope } = this;
-    this.#core.machineDriver.feed({
-      kind: "watching",
-      scope,
-      names: this.#namesWatched,
-      groups: this.#groupsWatched,
-    });
   }
 }
 
@@ -89,11 +74,6 @@ export class Scopes {
 
   all(): Iterable<OpenScope> {
     return this.#open.values();
-  }
-
-  /** The number of requests that wait for a name to become free or to get a holder. */
-  get awaitingNames(): number {
-    return [...this.#open.values()].reduce((sum, { names }) => sum + ScopeNames.countWaiters(names), 0);
   }
 
   /** True if this node subscribes to the scope with this hash, as it appears in subjects. */

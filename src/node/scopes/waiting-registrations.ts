@@ -32,8 +32,6 @@ interface Waiter extends Linked<Waiter> {
  * while this node knows no holder. Each waiter counts against `limits.pendingRequests`.
  */
 export class WaitingRegistrations {
-  /** The number of calls that wait, or have waited and are trying again. */
-  size = 0;
   readonly turns: RegistrationTurns;
   readonly #core: NodeCore;
   readonly #reader: NameReader;
@@ -139,13 +137,13 @@ export class WaitingRegistrations {
     wait: WaitOptions,
     delayMs = this.#mayGetName(waiter) ? QUICK_RETRY_MS : CHECK_MS,
   ): Promise<void> {
-    const { clock, processes, waits } = this.#core;
+    const { clock, counts, processes, waits } = this.#core;
     if (!queue.isWatching) {
       this.#streams.add(waiter.name, () => queue);
       queue.isWatching = true;
     }
     const sleep = new NameFreeWait(waits, { ...wait, timeoutMs: Math.min(wait.timeoutMs, delayMs) });
-    if (waiter.sleep === undefined) this.size += 1;
+    if (waiter.sleep === undefined) counts.awaitingNames += 1;
     waiter.sleep = sleep.chargeBytes(memoryOfRequest(waiter.name, meta));
     if (delayMs === CHECK_MS) sleep.lastCheckMs = monotonicNow(clock) + wait.timeoutMs - CHECK_MS;
     const process = processes.find(waiter.pid);
@@ -158,7 +156,7 @@ export class WaitingRegistrations {
   }
 
   #remove(key: string, queue: RegistrationQueue, waiter: Waiter): void {
-    if (waiter.sleep !== undefined) this.size -= 1;
+    if (waiter.sleep !== undefined) this.#core.counts.awaitingNames -= 1;
     const next = waiter.older === undefined ? waiter.newer : undefined;
     queue.waiters.remove(waiter);
     queue.byPid.delete(waiter.pid, waiter);

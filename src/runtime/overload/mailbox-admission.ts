@@ -141,7 +141,7 @@ export class MailboxAdmission<P extends Receiver> {
 
   #removeExpired(mailbox: Mailbox): void {
     const nowMs = this.#host.nowMs();
-    mailbox.removeCalls(({ reply }) => reply !== undefined && this.#expire(reply, nowMs));
+    mailbox.remove(({ reply }) => reply !== undefined && this.#expire(reply, nowMs));
   }
 
   #sweepLater(mailbox: Mailbox): void {

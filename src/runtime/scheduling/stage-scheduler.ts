@@ -1,5 +1,9 @@
 import { type Clock, nextMicrotask } from "../../kernel/time/clock.ts";
 
+/** The stages of a node. */
+export const RUN = 0;
+export const FLUSH = 1;
+
 /**
  * Runs a node's end-of-turn work once per event-loop turn, in stages: first processes handle their messages, then the outbox is
  * flushed. Microtasks run between the stages, so that replies of async handlers are sent in the same turn.
@@ -27,11 +31,6 @@ export class StageScheduler {
     if (this.#closed) return;
     if (this.#position === this.#stages.length) this.#start();
     else if (stage < this.#position) this.#needsAnotherTurn = true;
-  }
-
-  /** Like `schedule`, for the last stage. */
-  scheduleLast(): void {
-    this.schedule(this.#stages.length - 1);
   }
 
   /**

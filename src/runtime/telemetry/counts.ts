@@ -101,6 +101,8 @@ export class Counts {
   /** The `gap` events so far. */
   gaps = 0;
   resolverErrors = 0;
+  /** The number of requests that wait for a name to become free or to get a holder. */
+  awaitingNames = 0;
   /** The number of open topic subscriptions. */
   subscriptions = 0;
   /** How many singletons this node is a candidate for. `singletonsRunning` counts those that run here. */

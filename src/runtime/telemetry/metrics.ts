@@ -1,7 +1,6 @@
 import { RollcallError } from "../../kernel/errors/errors.ts";
 import { definedIn } from "../../kernel/errors/refusal.ts";
-import type { MetricName } from "../../kernel/telemetry/telemetry.ts";
-import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry/telemetry.ts";
+import { LATENCY_BUCKETS_MS, type MetricName } from "../../kernel/telemetry/telemetry.ts";
 
 /** A copy for the hot path: V8 reads frozen arrays slowly. */
 const BOUNDS_MS = Float64Array.from(LATENCY_BUCKETS_MS);

@@ -1,7 +1,6 @@
 import type { AbortListeners } from "../../kernel/abort-listeners.ts";
 import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { BusClosedError, LimitExceededError, TimeoutError } from "../../kernel/errors/errors.ts";
-import type { NodeId } from "../../kernel/ids.ts";
 import type { ByteBudget } from "../../kernel/memory/byte-budget.ts";
 import { type Clock, countdown } from "../../kernel/time/clock.ts";
 import type { DeadlineEntry, Deadlines } from "../scheduling/deadlines.ts";
@@ -86,21 +85,14 @@ export class Wait<T> implements DeadlineEntry {
 
   expire(): void {
     if (this.#settled) return;
-    const what = this.describe(formatOperation(this.#options));
-    const error = new TimeoutError(
-      what,
-      callerTimeoutMs(this.#options),
-      this.lagging(),
-      this.hint(),
-      this.blockedBy(),
-    );
+    const error = this.timeoutError(formatOperation(this.#options), callerTimeoutMs(this.#options));
     this.onAbandoned();
     this.reject(error);
   }
 
-  /** Returns the operation's description for a `TimeoutError`. */
-  protected describe(operation: string): string {
-    return operation;
+  /** Subclasses add what they know about the cause. */
+  protected timeoutError(operation: string, timeoutMs: number): TimeoutError {
+    return new TimeoutError(operation, timeoutMs);
   }
 
   /** A cleanup hook, called once however the wait ends. */
@@ -108,21 +100,6 @@ export class Wait<T> implements DeadlineEntry {
 
   /** Called when the caller times out or aborts before there is a result. */
   protected onAbandoned(): void {}
-
-  /** The nodes that a `TimeoutError` names. */
-  protected lagging(): readonly NodeId[] {
-    return [];
-  }
-
-  /** Returns an extra sentence to append to a `TimeoutError`. */
-  protected hint(): string {
-    return "";
-  }
-
-  /** The slow callback that a `TimeoutError` names. */
-  protected blockedBy(): string | undefined {
-    return undefined;
-  }
 
   #aborted(): void {
     if (this.#settled) return;
@@ -176,7 +153,7 @@ export class Waits {
   readonly #deadlines: Deadlines;
   readonly #limit: string;
   readonly #allowed: number;
-  /** By serial number. */
+  /** By serial number, oldest first. */
   readonly open = new HashTable<number, AnyWait>();
   #lastId = 0;
   #closed: (() => BusClosedError) | undefined;

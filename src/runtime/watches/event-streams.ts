@@ -26,25 +26,21 @@ export interface OpenWatch {
 
 /** The limits on the number and memory of all watches of one node. */
 export class WatchQuota {
-  readonly aborts: AbortListeners;
-  readonly allowed: number;
-  readonly budget: WatchBudget;
   used = 0;
   /** The open watches, without Rollcall's own. */
   readonly listed = new Map<object, OpenWatch>();
   /** How often a reader fell behind. */
   resyncs = 0;
 
-  constructor(aborts: AbortListeners, watches: number, budget: WatchBudget) {
-    this.budget = budget;
-    this.aborts = aborts;
-    this.allowed = watches;
-  }
+  constructor(
+    readonly aborts: AbortListeners,
+    readonly limits: { readonly watches: number; readonly watchQueue: number },
+    readonly budget: WatchBudget,
+  ) {}
 }
 
 interface EventStreamsOptions<T> {
   readonly quota: WatchQuota;
-  readonly watchQueue: number;
   /** Returns the current state of one key, or else of all keys with the prefix, as one event. */
   snapshot(kind: "state" | "resync", key: string | undefined, prefix: string): T;
   /** Replaces `snapshot` for the `resync` of a prefix. The event loop runs between the steps. */
@@ -81,9 +77,10 @@ export class EventStreams<T> {
     watched?: string,
   ): EventStream<T> {
     const [key, prefix] = typeof what === "object" ? [undefined, what.prefix] : [what, ""];
-    const { quota, watchQueue } = this.#options;
-    if (quota.used >= quota.allowed) {
-      throw new LimitExceededError("watches", quota.allowed, "This node has too many open watches");
+    const { quota } = this.#options;
+    const { watches, watchQueue } = quota.limits;
+    if (quota.used >= watches) {
+      throw new LimitExceededError("watches", watches, "This node has too many open watches");
     }
     const source = {
       copy: this.#options.copy,

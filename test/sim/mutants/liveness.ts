@@ -48,7 +48,7 @@ export const LIVENESS: readonly Mutant[] = [
     edits: [
       {
         file: LEASE_DRIVER,
-        find: 'this.#machineDriver.onLateTurn(() => this.feed({ kind: "tick" }));',
+        find: 'this.#machineDriver.timer.onLateTurn = () => this.feed({ kind: "tick" });',
         replace: "",
       },
       { file: "src/node/effects.ts", find: "leases.driver.tickIfDue()", replace: "{}" },

@@ -265,7 +265,7 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/node/monitor-handles.ts",
-        find: 'this.#machineDriver.feed({ kind: "demonitor", monitor: id });',
+        find: 'this.#core.machineDriver.feed({ kind: "demonitor", monitor: id });',
         replace: "",
       },
     ],
@@ -414,7 +414,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/scopes/name-wait.ts",
+        file: "src/node/scopes/scope-names.ts",
         find: "this.#streams.remove(this, this.#name);",
         replace: "",
       },

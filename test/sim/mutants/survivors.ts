@@ -70,8 +70,8 @@ export const SURVIVORS: readonly Survivor[] = [
     edits: [
       {
         file: "src/node/messaging/inbox.ts",
-        find: "for (const segment of this.#options.early.take(node)) this.#handleUserSegment(node, segment);",
-        replace: "this.#options.early.take(node);",
+        find: "for (const segment of this.#early.take(node)) this.#handleUserSegment(node, segment);",
+        replace: "this.#early.take(node);",
       },
     ],
     detectedBy: ["no message is lost without faults", "no broadcast is lost without faults"],

@@ -35,7 +35,6 @@ export class BusPresence implements PresenceStore {
     this.#router = router;
     this.streams = new EventStreams<MemberEvent>({
       quota: core.watchQuota,
-      watchQueue: core.limits.watchQueue,
       snapshot: (kind) => ({ kind }),
       onInterest: () => {},
     });

@@ -13,12 +13,11 @@ function setUp(options: { watchQueue?: number; watches?: number; clock?: Clock }
   const interest: boolean[] = [];
   const quota = new WatchQuota(
     new AbortListeners(),
-    options.watches ?? 100,
+    { watches: options.watches ?? 100, watchQueue: options.watchQueue ?? 3 },
     new WatchBudget(1_000_000, options.clock ?? new VirtualClock()),
   );
   const streams = new EventStreams<string>({
     quota,
-    watchQueue: options.watchQueue ?? 3,
     snapshot: (kind, key) => `${kind}${key ?? ""} ${value}`,
     onInterest: (watched) => interest.push(watched),
   });

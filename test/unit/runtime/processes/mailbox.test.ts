@@ -30,7 +30,7 @@ test("expired calls are removed from all of a long mailbox, and their memory is 
   const inbound = new InboundBudget("inboundBytes", 2 ** 30);
   const mailbox = new Mailbox(1_000, inbound);
   for (const number of numbersTo(200)) mailbox.push(callOf(number));
-  mailbox.removeCalls(({ message }) => (message as number) % 50 !== 40);
+  mailbox.remove(({ message }) => (message as number) % 50 !== 40);
   const left = [...mailbox].filter((delivery) => delivery !== EXPIRED);
   expect(left.map(({ message }) => message)).toEqual([40, 90, 140, 190]);
   expect([mailbox.first, mailbox.calls]).toEqual([left[0], 4]);

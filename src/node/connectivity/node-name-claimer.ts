@@ -1,32 +1,29 @@
-import { DuplicateNodeError } from "../kernel/errors/errors.ts";
-import type { Clock } from "../kernel/time/clock.ts";
+import { DuplicateNodeError } from "../../kernel/errors/errors.ts";
+import { nameOfNode } from "../../kernel/ids.ts";
+import { clusterMessages } from "../../machine/protocol.ts";
 import {
   NodeNameClaim,
   type NodeNameClaimEffect,
   type NodeNameClaimInput,
-} from "../monitor/node-name-claim.ts";
-import type { DetectionTimes } from "../monitor/settings.ts";
-import { MachineDriver } from "./machine-driver.ts";
-import { deferred } from "./waiting/waits.ts";
-
-interface NodeNameClaimerOptions {
-  readonly clock: Clock;
-  readonly times: DetectionTimes;
-  probeName(): void;
-  ask(): void;
-}
+} from "../../monitor/node-name-claim.ts";
+import { MachineDriver } from "../../runtime/machine-driver.ts";
+import { deferred } from "../../runtime/waiting/waits.ts";
+import { STATE } from "../../wire/frame.ts";
+import type { NodeCore } from "../core.ts";
 
 /** Checks, before a node starts, whether a live node already has the same name. */
 export class NodeNameClaimer {
   readonly #machineDriver: MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>;
   readonly #outcome = deferred<void>();
 
-  constructor({ ask, clock, probeName, times }: NodeNameClaimerOptions) {
+  constructor({ clock, connection, failureDetection, outbox, self, subjects }: NodeCore) {
+    const name = nameOfNode(self);
+    const ask = () => outbox.sendToNodeName(name, STATE, clusterMessages.encode({ kind: "nodeNameAsk" }));
     this.#machineDriver = new MachineDriver<NodeNameClaimInput, NodeNameClaimEffect>(
-      new NodeNameClaim(times),
+      new NodeNameClaim(failureDetection),
       clock,
       (effect) => {
-        if (effect.kind === "probeName") probeName();
+        if (effect.kind === "probeName") connection.probe(subjects.name(name));
         else if (effect.kind === "ask") ask();
         else if (effect.kind === "free") this.#outcome.resolve();
         else this.#outcome.reject(new DuplicateNodeError(effect.other));

@@ -1,7 +1,7 @@
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
 import type { NodeContext } from "../monitor/node-context.ts";
-import type { ScopeLog } from "../replication/scope-log.ts";
+import type { Replication } from "../replication/replication.ts";
 import type { TableChanges, TableEffect } from "../replication/table-event.ts";
 import type { Clash } from "../resolve/types.ts";
 import { ROUND_TRIPS_TO_TIMEOUT } from "./limits.ts";
@@ -54,12 +54,15 @@ export class NameCounts {
 }
 
 /** Read-only view of the name table. Only `NameMachine` changes the table, when it applies a log or a node goes down. */
-export type ReadableNameTable = Omit<NameTable, "apply" | "reset" | "extend" | "complete" | "purge">;
+export type ReadableNameTable = Omit<
+  NameTable,
+  "apply" | "reset" | "applySnapshotPart" | "finishSnapshot" | "purge"
+>;
 
 /** State and services shared by all components of one scope's name machine. */
 export interface NameContext {
   readonly node: NodeContext;
-  readonly log: ScopeLog<NameOperation>;
+  readonly log: Pick<Replication<NameOperation>, "scope" | "positionOf" | "isSynced" | "follows" | "write">;
   readonly limits: NameLimits;
   readonly table: ReadableNameTable;
   readonly counts: NameCounts;

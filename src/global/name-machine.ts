@@ -1,3 +1,4 @@
+import { BoundedQueue } from "../kernel/collections/bounded-queue.ts";
 import type { ExitReason } from "../kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import type { ByteBudget } from "../kernel/memory/byte-budget.ts";
@@ -33,7 +34,7 @@ import type { NameEvent } from "./types.ts";
 /** A purge of more names reports them in batches. It is the default of `limits.watchQueue`, up to which a watcher takes them all. */
 const LARGE_PURGE = 10_000;
 
-/** State machine for the names (AP) of one scope on one node. */
+/** State machine for the names (AP) of one scope on one node. It passes each input to one of its components. */
 export class NameMachine {
   readonly counts = new NameCounts();
   /** True if the scope's names have a watcher. Events are emitted only then. */
@@ -51,13 +52,10 @@ export class NameMachine {
   readonly #seenClashes = new SeenClashes();
   readonly #verdicts = new OwnVerdicts();
   /** Names that changed and must be re-examined before this step ends. */
-  readonly #touched: string[] = [];
-  /** Number of names in `#touched` that have been processed. */
-  #processedCount = 0;
+  readonly #touched = new BoundedQueue<string>();
+  #lastTouched = "";
   /** Queued messages from this node to itself. */
-  readonly #toSelf: NameMessage[] = [];
-  /** Number of messages in `#toSelf` that have been handled. */
-  #handledCount = 0;
+  readonly #toSelf = new BoundedQueue<NameMessage>();
   /** Set during a large purge. `batch` holds the entries of the last effect, if that is a batch. */
   #purge: { readonly end: NameEnd; batch: NameEntry[] | undefined } | undefined;
   #scopeResolver = 0;
@@ -111,23 +109,15 @@ export class NameMachine {
   }
 
   /** Current sizes of the internal tables, for the node's statistics. */
-  get sizes(): {
-    readonly claims: number;
-    /** Names with claims at this arbiter. The field name is public, in `NodeStats.cluster`. */
-    readonly dockets: number;
-    readonly decisions: number;
-    readonly strayPromises: number;
-    readonly requests: number;
-    /** Names for which this node is running commands, from local or remote callers. */
-    readonly commands: number;
-    readonly endedAhead: number;
-  } {
+  get sizes() {
     return {
       claims: this.#claimer.size,
+      /** Names with claims at this arbiter. The field name is public, in `NodeStats.cluster`. */
       dockets: this.#arbiter.size,
       decisions: this.#coordinator.size,
       strayPromises: this.#participant.strayPromises,
       requests: this.#localCommands.size,
+      /** Names for which this node is running commands, from local or remote callers. */
       commands: this.#owner.size,
       endedAhead: this.table.endedAhead,
     };
@@ -306,25 +296,13 @@ export class NameMachine {
   #finishStep(): void {
     const touched = this.#touched;
     while (
-      this.#processedCount < touched.length ||
+      touched.length > 0 ||
       this.#toSelf.length > 0 ||
       (this.#hasClashed && this.#coordinator.beginNext(this.#context.nowMs))
     ) {
-      while (this.#processedCount < touched.length) {
-        this.#processedCount += 1;
-        this.#processName(touched[this.#processedCount - 1] as string);
-      }
-      const next = this.#toSelf[this.#handledCount];
-      this.#handledCount += 1;
-      if (this.#handledCount >= this.#toSelf.length) {
-        this.#toSelf.length = 0;
-        this.#handledCount = 0;
-      }
+      for (let name = touched.shift(); name !== undefined; name = touched.shift()) this.#processName(name);
+      const next = this.#toSelf.shift();
       if (next !== undefined) this.#message(this.#context.node.self, next);
-    }
-    if (this.#processedCount > 0) {
-      touched.length = 0;
-      this.#processedCount = 0;
     }
     this.membership.review();
     this.#localCommands.review();
@@ -418,8 +396,8 @@ export class NameMachine {
         // A name's only entry supersedes nothing and cannot clash.
         if (isAlone && !this.#hasClashed && !this.#arbiter.hasWaitingClaims(name)) return;
         // The same name often changes several times in a row. Queue it once.
-        const isQueued = this.#processedCount < this.#touched.length && this.#touched.at(-1) === name;
-        if (!isQueued) this.#touched.push(name);
+        if (this.#touched.length === 0 || this.#lastTouched !== name) this.#touched.push(name);
+        this.#lastTouched = name;
       },
       positionOf: (owner) => (log.follows(owner) ? log.positionOf(owner) : Number.POSITIVE_INFINITY),
     };

@@ -1,5 +1,15 @@
 import { MalformedError } from "../kernel/errors/malformed.ts";
-import { type Field, flag, list, nat, text, trailing, tuple, type Variants } from "../wire/schema.ts";
+import {
+  type Field,
+  flag,
+  list,
+  nat,
+  text,
+  trailing,
+  tuple,
+  type UnionOf,
+  type Variants,
+} from "../wire/schema.ts";
 import { MAX_TABLE_KEYS, OPERATIONS_PER_MESSAGE } from "./limits.ts";
 
 /** An operation and its sequence number in its owner's log. */
@@ -16,37 +26,10 @@ export interface TableKeys {
 
 const keys = list(text, MAX_TABLE_KEYS);
 
-/** Part of a snapshot. */
-export interface SnapshotChunk<Op> {
-  readonly id: number;
-  /** The log position at which the snapshot was taken. */
-  readonly upTo: number;
-  readonly index: number;
-  readonly last: boolean;
-  /** True if the receiver should now send `snapshotMore` to request the next batch. */
-  readonly pause: boolean;
-  readonly entries: readonly SequencedOp<Op>[];
-}
+export type ReplicationMessage<Op> = UnionOf<ReturnType<typeof replicationMessages<Op>>>;
 
-export type ReplicationMessage<Op> =
-  /** Operations from sequence number `first` on. `answer` is true for a reply to `need`, and false for a broadcast of new writes. */
-  | {
-      readonly kind: "operations";
-      readonly scope: string;
-      readonly first: number;
-      readonly answer: boolean;
-      readonly operations: readonly Op[];
-    }
-  | {
-      readonly kind: "need";
-      readonly scope: string;
-      readonly after: number;
-      readonly snapshot: boolean;
-      /** Nodes of 0.9.0 ignore it, and send all entries. */
-      readonly only: TableKeys | undefined;
-    }
-  | ({ readonly kind: "snapshot"; readonly scope: string } & SnapshotChunk<Op>)
-  | { readonly kind: "snapshotMore"; readonly scope: string; readonly id: number; readonly next: number };
+/** Part of a snapshot. */
+export type SnapshotChunk<Op> = Omit<Extract<ReplicationMessage<Op>, { kind: "snapshot" }>, "kind" | "scope">;
 
 /** Unrolled tuple codec for snapshot entries, for speed: a snapshot can have a million of them. */
 function written<Op>(operation: Field<Op>): Field<SequencedOp<Op>> {
@@ -62,10 +45,12 @@ function written<Op>(operation: Field<Op>): Field<SequencedOp<Op>> {
 /** Returns the wire formats of `ReplicationMessage`, for the message table. */
 export function replicationMessages<Op>(operation: Field<Op>) {
   return {
+    /** Operations from sequence number `first` on. `answer` is true for a reply to `need`, and false for a broadcast of new writes. */
     operations: [
       20,
       { scope: text, first: nat, answer: flag, operations: list(operation, OPERATIONS_PER_MESSAGE) },
     ],
+    /** Nodes of 0.9.0 ignore `only`, and send all entries. */
     need: [
       21,
       { scope: text, after: nat, snapshot: flag, only: trailing(tuple({ names: keys, groups: keys })) },
@@ -75,9 +60,11 @@ export function replicationMessages<Op>(operation: Field<Op>) {
       {
         scope: text,
         id: nat,
+        /** The log position at which the snapshot was taken. */
         upTo: nat,
         index: nat,
         last: flag,
+        /** True if the receiver should now send `snapshotMore` to request the next batch. */
         pause: flag,
         entries: list(written(operation), OPERATIONS_PER_MESSAGE),
       },

@@ -8,7 +8,7 @@ import {
   SNAPSHOT_KEPT_MS,
 } from "./limits.ts";
 import type { SequencedOp, SnapshotChunk, TableKeys } from "./messages.ts";
-import type { ReplicationPort } from "./scope-log.ts";
+import type { ReplicationPort } from "./port.ts";
 import { SentReply } from "./sent-reply.ts";
 
 interface SentChunk<Op> {

@@ -20,7 +20,7 @@ export interface Field<T> {
 export const OMITTED = Symbol("omitted");
 
 /** The type that a field, a tuple or a union reads and writes. */
-type TypeOf<F> = F extends Field<infer T> ? T : never;
+export type TypeOf<F> = F extends Field<infer T> ? T : never;
 
 /** The fields of a tuple, in wire order. New fields must go last and be optional. */
 export type Shape = Readonly<Record<string, Field<unknown>>>;

@@ -36,6 +36,7 @@ interface PendingConfirm extends Resendable {
 
 /** The claims for one name. Exists only while a claim is granted or waiting. */
 interface ClaimQueue {
+  readonly name: string;
   granted: Claim | undefined;
   /** When the claim was granted, or its claimer last confirmed that it is still open. */
   grantedAtMs: number;
@@ -101,13 +102,13 @@ export class Arbiter {
       queue.claims[index] = claim;
     } else {
       if (this.#waitingCount >= MAX_WAITING_CLAIMS) {
-        this.#deleteIfEmpty(claim.name, queue);
+        this.#deleteIfEmpty(queue);
         return;
       }
       queue.claims.push(claim);
       this.#waitingCount += 1;
     }
-    this.#processQueue(claim.name, queue, nowMs);
+    this.#processQueue(queue, nowMs);
     // If the node we are waiting for is unresponsive, send no "queued" reply, so the claimer times out and tries the next
     // arbiter.
     const waiting = queue.pendingConfirm ?? queue.awaitedLog;
@@ -125,7 +126,7 @@ export class Arbiter {
     if (queue === undefined) return;
     if (queue.granted?.from === from && queue.granted.claim === claim) queue.granted = undefined;
     this.#remove(queue, (waiting) => waiting.from === from && waiting.claim === claim);
-    this.#processQueue(name, queue, nowMs);
+    this.#processQueue(queue, nowMs);
   }
 
   /** Ends the grant of a registration that was just applied. This cannot wait for the next review: it may be gone by then. */
@@ -134,8 +135,8 @@ export class Arbiter {
     if (queue?.granted?.from !== owner || queue.granted.claim !== claim) return;
     queue.granted = undefined;
     // Refuse the waiting claims: the name was held at some point while they were pending.
-    if (queue.claims.length > 0) this.#refuseAll(queue, name);
-    else this.#deleteIfEmpty(name, queue);
+    if (queue.claims.length > 0) this.#refuseAll(queue);
+    else this.#deleteIfEmpty(queue);
   }
 
   /** True if claims are waiting for the name. */
@@ -146,7 +147,7 @@ export class Arbiter {
   /** Re-examines the name's queue after a table change, since the blocking registration may be gone. */
   nameTouched(name: string, nowMs: number): void {
     const queue = this.#queues.get(name);
-    if (queue !== undefined) this.#processQueue(name, queue, nowMs);
+    if (queue !== undefined) this.#processQueue(queue, nowMs);
   }
 
   confirmed(from: NodeId, message: Extract<ClaimMessage, { kind: "confirmed" }>, nowMs: number): void {
@@ -156,13 +157,12 @@ export class Arbiter {
     if (pending.owner !== from || pending.id !== message.id || pending.claim !== message.claim) return;
     queue.pendingConfirm = undefined;
     if (!message.stands) {
-      this.#awaitLog(message.name, queue, { owner: from, position: message.position, sinceMs: nowMs });
-      if (this.#context.log.positionOf(from) >= message.position)
-        this.#onLogCaughtUp(message.name, queue, nowMs);
+      this.#awaitLog(queue, { owner: from, position: message.position, sinceMs: nowMs });
+      if (this.#context.log.positionOf(from) >= message.position) this.#onLogCaughtUp(queue, nowMs);
     } else {
-      if (message.claim === 0) this.#refuseAll(queue, message.name);
+      if (message.claim === 0) this.#refuseAll(queue);
       else queue.grantedAtMs = nowMs;
-      this.#processQueue(message.name, queue, nowMs);
+      this.#processQueue(queue, nowMs);
     }
   }
 
@@ -172,37 +172,37 @@ export class Arbiter {
     for (const name of this.#namesAwaitingLog.takeReached(owner, position)) {
       const queue = this.#queues.get(name);
       if (queue?.awaitedLog?.owner === owner && position >= queue.awaitedLog.position)
-        this.#onLogCaughtUp(name, queue, nowMs);
+        this.#onLogCaughtUp(queue, nowMs);
     }
   }
 
   /** Called after the table has been purged of the node. */
   peerDown(node: NodeId, nowMs: number): void {
-    for (const [name, queue] of this.#queues.entries()) {
+    for (const queue of this.#queues.values()) {
       if (queue.granted?.from === node) queue.granted = undefined;
       if (queue.pendingConfirm?.owner === node) queue.pendingConfirm = undefined;
       if (queue.awaitedLog?.owner === node) queue.awaitedLog = undefined;
       this.#remove(queue, (waiting) => waiting.from === node);
-      this.#processQueue(name, queue, nowMs);
+      this.#processQueue(queue, nowMs);
     }
   }
 
   tick(nowMs: number): void {
     if (this.#queues.size === 0) return;
-    for (const [name, queue] of this.#queues.entries()) {
+    for (const queue of this.#queues.values()) {
       const pending = queue.pendingConfirm;
       if (pending === undefined) {
-        this.#verifyOldGrant(name, queue, nowMs);
+        this.#verifyOldGrant(queue, nowMs);
       } else if (pending.claim === 0 && isOverdue(this.#context, pending.owner, nowMs - pending.sinceMs)) {
         // The holder's node is unresponsive. Its registration is valid until it is declared down, so refuse instead of waiting.
         queue.pendingConfirm = undefined;
-        this.#refuseAll(queue, name);
-        this.#processQueue(name, queue, nowMs);
+        this.#refuseAll(queue);
+        this.#processQueue(queue, nowMs);
       } else if (takeRetry(this.#context.node, pending.owner, pending, nowMs)) {
-        this.#sendConfirm(name, pending);
+        this.#sendConfirm(queue.name, pending);
       }
       if (nowMs - queue.lastClaimAtMs >= this.#context.limits.arbiterTimeoutMs)
-        this.#dropStaleClaims(name, queue, nowMs);
+        this.#dropStaleClaims(queue, nowMs);
     }
   }
 
@@ -215,48 +215,48 @@ export class Arbiter {
    * Drops waiting claims that are no longer resent, because their release was lost. They may be waiting for a log that never
    * arrives, from a node that this one never meets.
    */
-  #dropStaleClaims(name: string, queue: ClaimQueue, nowMs: number): void {
+  #dropStaleClaims(queue: ClaimQueue, nowMs: number): void {
     const { self } = this.#context.node;
     this.#remove(queue, ({ from, claim }) =>
       from === self
         ? !this.#claimer.isOpen(claim)
         : isOverdue(this.#context, from, nowMs - queue.lastClaimAtMs),
     );
-    this.#deleteIfEmpty(name, queue);
+    this.#deleteIfEmpty(queue);
   }
 
   /** Asks the claimer whether an old grant is still in use. If its release was lost, the grant could otherwise stay for ever. */
-  #verifyOldGrant(name: string, queue: ClaimQueue, nowMs: number): void {
+  #verifyOldGrant(queue: ClaimQueue, nowMs: number): void {
     const { granted, grantedAtMs } = queue;
     if (granted === undefined || !isOverdue(this.#context, granted.from, nowMs - grantedAtMs)) return;
-    this.#requestConfirm(name, queue, granted.from, 0, granted.claim, nowMs);
-    this.#deleteIfEmpty(name, queue);
+    this.#requestConfirm(queue, granted.from, 0, granted.claim, nowMs);
+    this.#deleteIfEmpty(queue);
   }
 
-  #awaitLog(name: string, queue: ClaimQueue, awaited: NonNullable<ClaimQueue["awaitedLog"]>): void {
+  #awaitLog(queue: ClaimQueue, awaited: NonNullable<ClaimQueue["awaitedLog"]>): void {
     queue.awaitedLog = awaited;
-    this.#namesAwaitingLog.set(name, awaited.owner, awaited.position);
+    this.#namesAwaitingLog.set(queue.name, awaited.owner, awaited.position);
   }
 
-  #onLogCaughtUp(name: string, queue: ClaimQueue, nowMs: number): void {
+  #onLogCaughtUp(queue: ClaimQueue, nowMs: number): void {
     const awaited = queue.awaitedLog;
     queue.awaitedLog = undefined;
-    this.#namesAwaitingLog.delete(name);
+    this.#namesAwaitingLog.delete(queue.name);
     // The claimer reported that the claim is closed, and everything it wrote before that is now applied here.
     if (awaited !== undefined && queue.granted?.from === awaited.owner) queue.granted = undefined;
-    this.#processQueue(name, queue, nowMs);
+    this.#processQueue(queue, nowMs);
   }
 
   /** Grants or refuses claims from the front of the queue until one has to wait. */
-  #processQueue(name: string, queue: ClaimQueue, nowMs: number): void {
+  #processQueue(queue: ClaimQueue, nowMs: number): void {
     for (;;) {
       const first = queue.claims[0];
       if (first === undefined) break;
       if (queue.granted !== undefined) {
-        this.#requestConfirm(name, queue, queue.granted.from, 0, queue.granted.claim, nowMs);
+        this.#requestConfirm(queue, queue.granted.from, 0, queue.granted.claim, nowMs);
         break;
       }
-      const visible = this.#context.table.visible(name);
+      const visible = this.#context.table.visible(queue.name);
       const [holder] = visible;
       const ahead = this.#findUnapplied(first);
       if (first.takeover ? this.#mayTakeOver(first, visible) : holder === undefined && ahead === undefined) {
@@ -266,19 +266,19 @@ export class Arbiter {
       }
       if (ahead !== undefined && (first.takeover || holder === undefined)) {
         if (queue.awaitedLog?.owner !== ahead.owner || queue.awaitedLog.position !== ahead.id) {
-          this.#awaitLog(name, queue, { owner: ahead.owner, position: ahead.id, sinceMs: nowMs });
+          this.#awaitLog(queue, { owner: ahead.owner, position: ahead.id, sinceMs: nowMs });
         }
         break;
       }
       if (first.takeover || holder === undefined || holder.owner === this.#context.node.self) {
-        this.#refuse(first, name);
+        this.#refuse(first);
         this.#remove(queue, (waiting) => waiting === first);
         continue;
       }
-      this.#requestConfirm(name, queue, holder.owner, holder.id, 0, nowMs);
+      this.#requestConfirm(queue, holder.owner, holder.id, 0, nowMs);
       break;
     }
-    this.#deleteIfEmpty(name, queue);
+    this.#deleteIfEmpty(queue);
   }
 
   /**
@@ -306,14 +306,7 @@ export class Arbiter {
     return expected === undefined || visible.some((entry) => sameRegistration(entry, expected));
   }
 
-  #requestConfirm(
-    name: string,
-    queue: ClaimQueue,
-    owner: NodeId,
-    id: number,
-    claim: number,
-    nowMs: number,
-  ): void {
+  #requestConfirm(queue: ClaimQueue, owner: NodeId, id: number, claim: number, nowMs: number): void {
     if (owner === this.#context.node.self) {
       if (claim !== 0 && !this.#claimer.isOpen(claim)) queue.granted = undefined;
       return;
@@ -324,7 +317,7 @@ export class Arbiter {
       return;
     queue.pendingConfirm = { owner, id, claim, sentAtMs: nowMs, retries: 0, sinceMs: nowMs };
     // A fresh grant needs no confirmation, since its registration is on the way. `tick` asks only if that takes long.
-    if (claim === 0) this.#sendConfirm(name, queue.pendingConfirm);
+    if (claim === 0) this.#sendConfirm(queue.name, queue.pendingConfirm);
   }
 
   #sendConfirm(name: string, pending: PendingConfirm): void {
@@ -364,15 +357,15 @@ export class Arbiter {
     });
   }
 
-  #refuseAll(queue: ClaimQueue, name: string): void {
+  #refuseAll(queue: ClaimQueue): void {
     for (const waiting of queue.claims) {
-      if (!waiting.takeover) this.#refuse(waiting, name);
+      if (!waiting.takeover) this.#refuse(waiting);
     }
     this.#remove(queue, (waiting) => !waiting.takeover);
   }
 
-  #refuse(claim: Claim, name: string): void {
-    const holder = this.#context.table.holder(name);
+  #refuse(claim: Claim): void {
+    const holder = this.#context.table.holder(claim.name);
     this.#context.send(claim.from, {
       kind: "refused",
       scope: this.#context.log.scope,
@@ -393,6 +386,7 @@ export class Arbiter {
     let queue = this.#queues.get(name);
     if (queue === undefined) {
       queue = {
+        name,
         granted: undefined,
         grantedAtMs: 0,
         claims: [],
@@ -405,10 +399,10 @@ export class Arbiter {
     return queue;
   }
 
-  #deleteIfEmpty(name: string, queue: ClaimQueue): void {
+  #deleteIfEmpty(queue: ClaimQueue): void {
     if (queue.granted !== undefined || queue.claims.length > 0) return;
-    this.#queues.delete(name);
-    this.#namesAwaitingLog.delete(name);
+    this.#queues.delete(queue.name);
+    this.#namesAwaitingLog.delete(queue.name);
   }
 }
 

@@ -209,7 +209,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
         this.#skipArbiter(open, arbiter, nowMs);
       } else if (nowMs - open.sentAtMs >= this.#resendDelayMs(open, arbiter)) {
         recordRetry(open, nowMs);
-        this.#sendClaim(open, arbiter);
+        this.#ask(open, arbiter, nowMs);
       }
     }
   }
@@ -291,8 +291,7 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     open.retries = 0;
     open.sentAtMs = nowMs;
     open.lastReplyAtMs = nowMs;
-    if (next === this.#context.node.self) this.#askSelf(open, nowMs);
-    else this.#sendClaim(open, next);
+    this.#ask(open, next, nowMs);
   }
 
   #complete(open: OpenClaim<T>, nowMs: number): void {
@@ -301,24 +300,13 @@ export class Claimer<T extends { readonly sinceMs: number }> {
     if (!this.#onEnded(open.subject, end)) this.#releaseGrants(open, nowMs);
   }
 
-  #askSelf(open: OpenClaim<T>, nowMs: number): void {
-    const { claim, name, takeover, expect } = open;
+  #ask({ claim, name, takeover, expect }: OpenClaim<T>, arbiter: NodeId, nowMs: number): void {
+    const { log, node } = this.#context;
     const seen = takeover ? [] : this.#remoteHolders(name);
-    this.#arbiter.handleClaim({ from: this.#context.node.self, claim, name, takeover, expect, seen }, nowMs);
-  }
-
-  #sendClaim(open: OpenClaim<T>, to: NodeId): void {
-    const { claim, name, takeover, expect } = open;
-    const seen = takeover ? [] : this.#remoteHolders(name);
-    this.#context.send(to, {
-      kind: "claim",
-      scope: this.#context.log.scope,
-      claim,
-      name,
-      takeover,
-      expect,
-      seen,
-    });
+    if (arbiter === node.self)
+      this.#arbiter.handleClaim({ from: arbiter, claim, name, takeover, expect, seen }, nowMs);
+    else
+      this.#context.send(arbiter, { kind: "claim", scope: log.scope, claim, name, takeover, expect, seen });
   }
 
   /** Returns the visible registrations of the name that belong to other nodes. */

@@ -11,6 +11,7 @@ import {
   type NameEntry,
   pidOf,
   sameRegistration,
+  supersedesAll,
   toContender,
 } from "../table/name-entry.ts";
 import type { SettledClash } from "../table/name-ops.ts";
@@ -128,13 +129,7 @@ export class ClashCoordinator {
         return;
       case "pinning":
         // The winner exited or moved before the commit. The remaining contenders still clash.
-        if (
-          !visible.some(
-            (entry) => decision.verdict !== undefined && sameRegistration(entry, decision.verdict.winner),
-          )
-        ) {
-          this.#restart(decision, visible, nowMs);
-        }
+        if (!showsWinner(decision, visible)) this.#restart(decision, visible, nowMs);
         return;
       case "resolving":
         // Changes to the contenders are handled once the resolver has returned.
@@ -298,12 +293,8 @@ export class ClashCoordinator {
     const nextContender = decision.contenders[decision.promiseCount];
     if (decision.phase !== "promising" || nextContender?.owner !== from || nextContender.id !== message.id)
       return;
-    if (message.status.kind === "gone") {
-      // The contender has ended, and that log entry is on its way here. Retry later, since the others may still clash.
-      this.#retryLater(decision, nowMs);
-      return;
-    }
-    if (message.status.kind === "busy") {
+    if (message.status.kind !== "promised") {
+      // If the contender is gone, that log entry is on its way here. Retry then too, since the others may still clash.
       this.#retryLater(decision, nowMs);
       return;
     }
@@ -339,7 +330,7 @@ export class ClashCoordinator {
     decision.sinceMs = nowMs;
     this.#context.counts.clashes += 1;
     this.#context.counts.resolverRuns += 1;
-    const contenders = [...visible].sort(byAge).map(toContender);
+    const contenders = visible.map(toContender);
     this.#context.emit({
       kind: "resolve",
       clash: decision.clash,
@@ -372,9 +363,9 @@ export class ClashCoordinator {
         : { winner: survivor, meta: undefined, losers: rival === undefined ? "notify" : "exit", takenOver };
     decision.phase = "pinning";
     restartRetries(decision, nowMs);
-    if (this.#context.table.visible(name).some((entry) => sameRegistration(entry, survivor)))
-      this.#sendPin(decision);
-    else this.#restart(decision, this.#context.table.visible(name), nowMs);
+    const visible = this.#context.table.visible(name);
+    if (showsWinner(decision, visible)) this.#sendPin(decision);
+    else this.#restart(decision, visible, nowMs);
   }
 
   #commitKeepNone(decision: Decision, notify: boolean, nowMs: number): void {
@@ -388,7 +379,12 @@ export class ClashCoordinator {
     this.#forget(name);
     const losers = decision.contenders.filter((contender) => contender !== own);
     this.#context.counts.pins += 1;
-    this.#owner.commitKeepNone(entry, losers, notify, this.#toSettledClash(decision, undefined));
+    const settled: SettledClash = {
+      contenders: settledContenders(decision),
+      winner: undefined,
+      losers: "none",
+    };
+    this.#owner.commitKeepNone(entry, losers, notify, settled);
   }
 
   #sendPin(decision: Decision): void {
@@ -406,7 +402,7 @@ export class ClashCoordinator {
       losers: losers.map(({ owner, id }) => ({ owner, id })),
       how: { kind: verdict.losers },
       meta: verdict.meta,
-      contenders: this.#toSettledClash(decision, verdict).contenders,
+      contenders: settledContenders(decision),
       inherited: inherited.length === 0 ? undefined : inherited,
       takenOver: verdict.takenOver?.length ? verdict.takenOver : undefined,
     });
@@ -473,31 +469,27 @@ export class ClashCoordinator {
     if (winner === undefined) return false;
     const entry = this.#context.table.entryOf(winner.owner, decision.name);
     const losers = decision.contenders.filter((contender) => contender !== winner);
-    return (
-      entry?.id === winner.id &&
-      losers.every((loser) => entry.supersedes.some((superseded) => sameRegistration(superseded, loser)))
-    );
+    return entry?.id === winner.id && supersedesAll(entry, losers);
   }
+}
 
-  #toSettledClash(decision: Decision, verdict: Verdict | undefined): SettledClash {
-    const contenders = [...decision.contenders].sort(byAge).map((entry) => ({
-      pid: pidOf(entry),
-      meta: entry.meta,
-      stamp: entry.stamp,
-      revision: entry.sequence,
-    }));
-    return {
-      contenders,
-      winner: verdict === undefined ? undefined : pidOf(verdict.winner),
-      losers: verdict?.losers ?? "none",
-    };
-  }
+function settledContenders({ contenders }: Decision): SettledClash["contenders"] {
+  return contenders.toSorted(byAge).map((entry) => ({
+    pid: pidOf(entry),
+    meta: entry.meta,
+    stamp: entry.stamp,
+    revision: entry.sequence,
+  }));
 }
 
 /** Called when a decision starts to wait for something new. */
 function restartRetries(decision: Decision, nowMs: number): void {
   decision.sentAtMs = nowMs;
   decision.retries = decision.failures;
+}
+
+function showsWinner({ verdict }: Decision, visible: readonly NameEntry[]): boolean {
+  return verdict !== undefined && visible.some((entry) => sameRegistration(entry, verdict.winner));
 }
 
 function sameSet(left: readonly NameEntry[], right: readonly NameEntry[]): boolean {

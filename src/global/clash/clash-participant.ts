@@ -2,7 +2,7 @@ import type { NodeId } from "../../kernel/ids.ts";
 import type { Owner } from "../commands/owner.ts";
 import type { NameContext } from "../context.ts";
 import type { ClashMessage } from "../messages.ts";
-import { type EntryRef, sameRegistration } from "../table/name-entry.ts";
+import { type EntryRef, sameRegistration, supersedesAll } from "../table/name-entry.ts";
 import { MAX_CONTENDERS } from "../table/name-ops.ts";
 
 type Pin = Extract<ClashMessage, { kind: "pin" }>;
@@ -125,11 +125,7 @@ export class ClashParticipant {
       answer(true);
       return;
     }
-    answer(entry?.id === message.id && supersedesAll(entry.supersedes, message.losers));
+    // The pin may be a retry after a lost reply.
+    answer(entry?.id === message.id && supersedesAll(entry, message.losers));
   }
-}
-
-/** True if all losers are already superseded, which means that the pin is a retry after a lost reply. */
-function supersedesAll(superseded: readonly EntryRef[], losers: readonly EntryRef[]): boolean {
-  return losers.every((loser) => superseded.some((ref) => ref.owner === loser.owner && ref.id === loser.id));
 }

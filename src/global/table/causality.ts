@@ -58,13 +58,17 @@ export function mergeSuperseded(
   return merged;
 }
 
-/** Returns the entry's superseded list, extended by the registrations that the entries it replaces had superseded. */
-export function inheritSuperseded(entry: NameEntry, others: readonly Superseded[]): readonly Superseded[] {
+/** Splits the entry's superseded list, extended by the registrations that the entries it replaces had superseded. */
+export function inheritSuperseded(
+  context: CausalContext,
+  entry: NameEntry,
+  others: readonly Superseded[],
+): SupersededSplit {
   const all = [...entry.supersedes];
   for (const ref of others) {
     if (ref.owner !== entry.owner && !all.some((known) => sameRegistration(known, ref))) all.push(ref);
   }
-  return all;
+  return splitSuperseded(context, entry.name, all);
 }
 
 /** Splits registrations into those that must still be superseded and those that have ended. */

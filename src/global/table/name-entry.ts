@@ -171,6 +171,11 @@ export function sameRegistration(left: EntryRef, right: EntryRef): boolean {
   return left.id === right.id && left.owner === right.owner;
 }
 
+/** True if the entry lists all the losers of a clash, so it has committed that verdict. */
+export function supersedesAll({ supersedes }: NameEntry, losers: readonly EntryRef[]): boolean {
+  return losers.every((loser) => supersedes.some((ref) => sameRegistration(ref, loser)));
+}
+
 export function pidOf(entry: NameEntry): Pid {
   return makePid(entry.owner, entry.serial);
 }

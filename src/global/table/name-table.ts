@@ -56,7 +56,7 @@ const RELEASED: NameEnd = { kind: "released" };
 /**
  * This node's replica of one scope's names: the entries that each node wrote for its own processes, and the resulting holders.
  * The holder is the oldest live registration that no other entry supersedes. That depends only on the set of entries, so nodes
- * with the same entries agree, whatever order they arrived in.
+ * with the same entries agree, whatever order they arrived in. Clocks order only concurrent registrations.
  */
 export class NameTable {
   readonly budget: ByteBudget;
@@ -123,11 +123,7 @@ export class NameTable {
   entriesForName(name: string): readonly NameEntry[] {
     const present = this.#byName.get(name);
     if (present === undefined) return EMPTY;
-    return isMany(present)
-      ? present.filter((entry) => !entry.provisional)
-      : present.provisional
-        ? []
-        : [present];
+    return (isMany(present) ? present : [present]).filter((entry) => !entry.provisional);
   }
 
   /** Returns the entry that supersedes this registration and how, or undefined if there is none. */

@@ -37,8 +37,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/arbiter/claimer.ts",
-        find: "    open.sentAtMs = nowMs;\n    open.lastReplyAtMs = nowMs;\n    if (next",
-        replace: "    open.sentAtMs = nowMs;\n    if (next",
+        find: "    open.sentAtMs = nowMs;\n    open.lastReplyAtMs = nowMs;\n    this.#ask(",
+        replace: "    open.sentAtMs = nowMs;\n    this.#ask(",
       },
     ],
     detectedBy: ["no arbiter is skipped before its timeout"],

@@ -62,7 +62,8 @@ test("a new name registration lists all the earlier registrations that it replac
 test("a new name registration lists each registration that it replaces only once", () => {
   const others = [lost(1), lost(2), lost(2), lost(3, a)];
   const entry = { owner: a, supersedes: [lost(1)] } as unknown as NameEntry;
-  expect(inheritSuperseded(entry, others)).toEqual([lost(1), lost(2)]);
+  const context = { log: { follows: () => true }, table: { mayBeLive: () => true } };
+  expect(inheritSuperseded(context, entry, others)).toEqual({ supersedes: [lost(1), lost(2)] });
   expect(mergeSuperseded([lost(1)], others, a)).toEqual([lost(1), lost(2)]);
 });
 

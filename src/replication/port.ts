@@ -1,18 +1,6 @@
 import type { NodeId } from "../kernel/ids.ts";
 import type { ReplicationMessage, SequencedOp, TableKeys } from "./messages.ts";
 
-/** Access to the replicated logs of one scope, as applied on this node. */
-export interface ScopeLog<Op> {
-  readonly scope: string;
-  /** Returns how far the owner's log is applied, or 0 if this node does not follow it. */
-  positionOf(owner: NodeId): number;
-  isSynced(owner: NodeId): boolean;
-  /** True if the node is a peer that is up or suspected and has the scope open. False for this node itself. */
-  follows(node: NodeId): boolean;
-  /** Appends an operation to this node's log, applies it locally, and returns its sequence number. */
-  write(operation: Op): number;
-}
-
 /** Connects replication to the scope's tables and to the network. All methods are called synchronously, within the step. */
 export interface ReplicationPort<Op> {
   /** Set if this node fetches only these entries. */
@@ -34,8 +22,8 @@ export interface ReplicationPort<Op> {
   deduplicate(owner: NodeId, entry: SequencedOp<Op>): SequencedOp<Op>;
   send(to: NodeId, message: ReplicationMessage<Op>): void;
   broadcast(message: ReplicationMessage<Op>): void;
-  /** Signals that the log of `owner` is now applied up to `position`. */
-  advanced(owner: NodeId, position: number): void;
+  /** Signals that the log of `owner` is now applied further. */
+  advanced(owner: NodeId): void;
   /** Signals that an operation was written and needs a `flush` to reach the other nodes. */
   unsent(operation: Op): void;
 }

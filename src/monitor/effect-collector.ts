@@ -1,9 +1,7 @@
+import { EMPTY } from "../kernel/collections/appended.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { MembershipEffect } from "./membership-types.ts";
 import type { MembershipMessage } from "./protocol.ts";
-
-/** Shared result for the many steps that have no effects. */
-const NONE: readonly MembershipEffect[] = [];
 
 /** Collects the effects of one step. Drops outgoing messages while the bus is disconnected, since they would be lost or stale. */
 export class EffectCollector {
@@ -12,7 +10,7 @@ export class EffectCollector {
 
   /** Returns and clears the collected effects. */
   take(): readonly MembershipEffect[] {
-    if (this.#effects.length === 0) return NONE;
+    if (this.#effects.length === 0) return EMPTY;
     const effects = this.#effects;
     this.#effects = [];
     return effects;

@@ -24,15 +24,11 @@ export class IncomingWatches {
   /** The nodes that watch each process, by serial. */
   readonly #watchersOf = new SetsByKey<number, NodeId>();
   /** Times that a watcher was asked for its full watch list after a message was lost. */
-  #repairs = 0;
+  repairs = 0;
 
   constructor(local: LocalProcesses, port: IncomingWatchesPort) {
     this.#local = local;
     this.#port = port;
-  }
-
-  get repairs(): number {
-    return this.#repairs;
   }
 
   /** Number of stored watches. */
@@ -140,7 +136,7 @@ export class IncomingWatches {
     const record = this.#recordOf(watcher);
     record.resyncAfterMs = this.#port.nowMs() + retryDelayMs(this.#port.roundTripMs(watcher), record.resyncs);
     record.resyncs += 1;
-    this.#repairs += 1;
+    this.repairs += 1;
     this.#port.send(watcher, { kind: "watchResync" });
   }
 

@@ -1,3 +1,4 @@
+import { EMPTY } from "../../kernel/collections/appended.ts";
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { getOrCreate } from "../../kernel/collections/get-or-create.ts";
 import type { ExitReason, NodeDownCause } from "../../kernel/exit-reason.ts";
@@ -11,9 +12,9 @@ import { OutgoingWatches } from "./outgoing.ts";
 import type { MonitorMessage } from "./protocol.ts";
 
 export type MonitorInput =
-  | { readonly kind: "watch"; readonly monitor: number; readonly pid: Pid }
-  | { readonly kind: "watchNode"; readonly monitor: number; readonly node: NodeId }
-  | { readonly kind: "unwatch"; readonly monitor: number }
+  | { readonly kind: "monitor"; readonly monitor: number; readonly pid: Pid }
+  | { readonly kind: "monitorNode"; readonly monitor: number; readonly node: NodeId }
+  | { readonly kind: "demonitor"; readonly monitor: number }
   /** A local process was spawned. */
   | { readonly kind: "spawned"; readonly pid: Pid }
   | { readonly kind: "exited"; readonly pid: Pid; readonly reason: ExitReason }
@@ -28,7 +29,7 @@ export type MonitorInput =
 export type MonitorEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: MonitorMessage }
   /** The monitor fires and ends. It never fires again. */
-  | { readonly kind: "fire"; readonly monitor: number; readonly down: Down };
+  | { readonly kind: "down"; readonly monitor: number; readonly down: Down };
 
 interface MonitorsOptions {
   readonly self: NodeId;
@@ -37,15 +38,6 @@ interface MonitorsOptions {
   readonly heartbeatMs: number;
   roundTripMs(node: NodeId): number;
 }
-
-/** Cumulative counters since the node started. */
-interface MonitorCounts {
-  readonly checks: number;
-  /** Times that a watcher was asked for its full watch list after a message was lost. */
-  readonly repairs: number;
-}
-
-const NONE: readonly MonitorEffect[] = [];
 
 type Target = { readonly node: NodeId; readonly pid: Pid | undefined };
 
@@ -91,7 +83,7 @@ export class Monitors {
   }
 
   /** Cumulative counters since the node started. */
-  get counts(): MonitorCounts {
+  get counts(): { readonly checks: number; readonly repairs: number } {
     return { checks: this.#checks, repairs: this.#incoming.repairs };
   }
 
@@ -99,13 +91,13 @@ export class Monitors {
     if (this.#effects.length > 0) this.#effects = [];
     this.#nowMs = now.monotonicMs;
     switch (input.kind) {
-      case "watch":
+      case "monitor":
         this.#watch(input.monitor, input.pid);
         break;
-      case "watchNode":
+      case "monitorNode":
         this.#watchNode(input.monitor, input.node);
         break;
-      case "unwatch":
+      case "demonitor":
         this.#unwatch(input.monitor);
         break;
       case "spawned":
@@ -135,7 +127,7 @@ export class Monitors {
         this.#tick();
         break;
     }
-    return this.#effects.length === 0 ? NONE : this.#effects;
+    return this.#effects.length === 0 ? EMPTY : this.#effects;
   }
 
   #watch(monitor: number, pid: Pid): void {
@@ -203,7 +195,7 @@ export class Monitors {
 
   #peerDown(node: NodeId, cause: NodeDownCause): void {
     if (!this.#up.delete(node)) return;
-    this.#rememberDownCause(node, cause);
+    evictOldest(this.#downCauses.set(node, cause), MAX_DOWN_CAUSES);
     this.#incoming.drop(node);
     const watched = this.#watched.get(node);
     if (watched === undefined) return;
@@ -290,7 +282,7 @@ export class Monitors {
   }
 
   #fire(monitor: number, down: Down): void {
-    this.#effects.push({ kind: "fire", monitor, down });
+    this.#effects.push({ kind: "down", monitor, down });
   }
 
   #send(to: NodeId, message: MonitorMessage): void {
@@ -305,11 +297,5 @@ export class Monitors {
     if (watched.isIdle || (node === this.#self && watched.size === 0 && watched.nodeMonitors.size === 0)) {
       this.#watched.delete(node);
     }
-  }
-
-  #rememberDownCause(node: NodeId, cause: NodeDownCause): void {
-    this.#downCauses.delete(node);
-    this.#downCauses.set(node, cause);
-    evictOldest(this.#downCauses, MAX_DOWN_CAUSES);
   }
 }

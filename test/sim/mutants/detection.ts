@@ -186,9 +186,9 @@ export const DETECTION: readonly Mutant[] = [
     name: "a long-absent node does not yield its name to its replacement",
     edits: [
       {
-        file: "src/monitor/duplicate-name.ts",
-        find: "if (wasAway && hello.replaces)",
-        replace: "if (wasAway && proven && !hello.replaces)",
+        file: "src/monitor/admission.ts",
+        find: "this.#port.mayBeReplaced(nowMs) && hello.replaces",
+        replace: "this.#port.mayBeReplaced(nowMs) && proven && !hello.replaces",
       },
     ],
     detectedBy: ["a long-absent node yields to its replacement"],
@@ -198,9 +198,9 @@ export const DETECTION: readonly Mutant[] = [
     name: "a long-absent node yields its name to a replacement that has already stopped",
     edits: [
       {
-        file: "src/monitor/duplicate-name.ts",
-        find: 'return proven ? "yield" : "greet";',
-        replace: 'return proven || hello.replaces ? "yield" : "greet";',
+        file: "src/monitor/admission.ts",
+        find: "isEarlier && mayYield && proven",
+        replace: "isEarlier && mayYield",
       },
     ],
     detectedBy: ["no node yields to a dead replacement"],
@@ -210,9 +210,9 @@ export const DETECTION: readonly Mutant[] = [
     name: "a briefly disconnected node yields its name to its replacement",
     edits: [
       {
-        file: "src/monitor/duplicate-name.ts",
-        find: "if (wasAway && hello.replaces)",
-        replace: "if ((wasAway || proven) && hello.replaces)",
+        file: "src/monitor/admission.ts",
+        find: "this.#port.mayBeReplaced(nowMs) && hello.replaces",
+        replace: "(this.#port.mayBeReplaced(nowMs) || proven) && hello.replaces",
       },
     ],
     detectedBy: ["a briefly absent node keeps its node name"],
@@ -260,7 +260,7 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       {
         file: "src/monitor/membership.ts",
-        find: "this.#setScopes(peer, hello.scopesRevision, hello.scopes);",
+        find: "this.#setScopes(peer, hello.scopesRevision, hello);",
         replace: "",
       },
     ],

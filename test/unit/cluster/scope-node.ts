@@ -193,7 +193,7 @@ export class ScopeNode {
         this.scope.replicationMessage(from, message, nowMs);
         return;
       case "beat":
-        for (const log of message.logs) this.scope.beat(from, log.position, log.digest, nowMs);
+        for (const log of message.logs) this.scope.log.beat(from, log.position, log.digest, nowMs);
         return;
       default:
         if (isOfNames(message)) this.scope.nameMessage(from, message, nowMs);

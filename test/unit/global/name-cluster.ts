@@ -146,7 +146,9 @@ export class NameCluster implements Disposable {
       for (const from of this.nodes) {
         for (const to of this.nodes) {
           if (this.#isPaused(from, to) || !from.scope.log.follows(to.id)) continue;
-          to.act((nowMs) => to.scope.beat(from.id, from.scope.position, from.scope.digestOf(from.id), nowMs));
+          to.act((nowMs) =>
+            to.scope.log.beat(from.id, from.scope.position, from.scope.digestOf(from.id), nowMs),
+          );
         }
       }
     }

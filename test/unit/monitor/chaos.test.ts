@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { DuplicateNodeError } from "../../../src/kernel/errors/errors.ts";
 import { nameOfNode } from "../../../src/kernel/ids.ts";
 import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import { repeated } from "../marathon.ts";
@@ -93,8 +94,8 @@ test("nodes agree on membership after randomly injected faults heal", () => {
     const ids = new Set(healthy.map((node) => node.id));
     const wrongDowns = cluster.of("down").filter(({ on, effect }) => ids.has(on) && ids.has(effect.node));
     expect({ seed, wrongDowns }).toEqual({ seed, wrongDowns: [] });
-    for (const kind of ["down", "rejoined", "duplicate", "alive"] as const)
-      reached[kind] += cluster.of(kind).length;
+    for (const kind of ["down", "rejoined", "alive"] as const) reached[kind] += cluster.of(kind).length;
+    reached.duplicate += cluster.errors().filter((error) => error instanceof DuplicateNodeError).length;
     reached.replaced += cluster.of("down").filter(({ effect }) => effect.cause === "replaced").length;
   }
   // The test is meaningful only if each of these events occurred often enough.

@@ -183,6 +183,11 @@ export class Cluster {
     );
   }
 
+  /** Returns the errors with which one node, or any, had to close. */
+  errors(on?: SimulatedNode): Error[] {
+    return this.of("fatal", on).map(({ effect }) => effect.error);
+  }
+
   /** Describes each live node whose peer list is not exactly the other live nodes. */
   disagreements(): string[] {
     const living = [...this.nodes.values()].filter(
@@ -250,9 +255,8 @@ export class Cluster {
         if (!this.#hasSubscribers(node)) this.#answer(node, { kind: "noSubscribers" });
         this.#answer(node, { kind: "noResponders", node: node.id });
         break;
-      case "duplicate":
       case "discovered":
-      case "incompatible":
+      case "fatal":
       case "suspect":
       case "alive":
       case "scopesOf":

@@ -1,10 +1,13 @@
 import { describe, expect, test } from "vitest";
+import { DuplicateNodeError } from "../../../src/kernel/errors/errors.ts";
 import { NodeNameClaim, type NodeNameClaimInput } from "../../../src/monitor/node-name-claim.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import { Cluster, type SimulatedNode } from "./cluster.ts";
 
 function duplicates(cluster: Cluster, on: SimulatedNode): string[] {
-  return cluster.of("duplicate", on).map(({ effect }) => effect.other);
+  return cluster
+    .errors(on)
+    .map((error) => (error instanceof DuplicateNodeError ? error.other : error.message));
 }
 
 /** Starts a node named "web", whose name the test reuses, and one other node. */

@@ -50,7 +50,7 @@ export class MonitorNetwork {
 
   feed(side: MonitorNode, input: MonitorInput): void {
     for (const effect of side.monitors.step(input, { monotonicMs: this.nowMs, wallMs: 0 })) {
-      if (effect.kind === "fire") {
+      if (effect.kind === "down") {
         side.fired.push({ monitor: effect.monitor, down: effect.down });
         continue;
       }
@@ -109,7 +109,7 @@ export class MonitorNetwork {
 
   watch(side: MonitorNode, pid: Pid): number {
     this.#monitors += 1;
-    this.feed(side, { kind: "watch", monitor: this.#monitors, pid });
+    this.feed(side, { kind: "monitor", monitor: this.#monitors, pid });
     return this.#monitors;
   }
 }

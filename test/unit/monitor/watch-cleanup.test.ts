@@ -14,10 +14,10 @@ function setUp() {
 test("cancelled process and node monitors never fire and leave no state", () => {
   const { network, here, there } = setUp();
   const monitors = [here, there].flatMap((side, index) => {
-    network.feed(here, { kind: "watchNode", monitor: 100 + index, node: side.id });
+    network.feed(here, { kind: "monitorNode", monitor: 100 + index, node: side.id });
     return [100 + index, network.watch(here, network.spawn(side))];
   });
-  for (const monitor of [...monitors, ...monitors]) network.feed(here, { kind: "unwatch", monitor });
+  for (const monitor of [...monitors, ...monitors]) network.feed(here, { kind: "demonitor", monitor });
   network.run(10_000);
   for (const side of [here, there]) {
     expect(side.monitors.deadlineMs).toBeUndefined();
@@ -34,7 +34,7 @@ test("a remote process monitor is eventually freed even if the message cancellin
   const monitor = network.watch(here, network.spawn(there));
   network.deliver();
   network.loses = ({ kind }) => kind === "unwatch" || kind === "watchCheck";
-  network.feed(here, { kind: "unwatch", monitor });
+  network.feed(here, { kind: "demonitor", monitor });
   network.run(WATCHER_SILENCE_MS - 1);
   expect(there.monitors.gauges().watchesHeld).toBe(1);
   network.run(1);

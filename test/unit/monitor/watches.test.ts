@@ -69,11 +69,11 @@ describe("a monitor", () => {
 
   test("a node monitor fires when the node goes down, or at once if it is already down", () => {
     const { network, here, there } = setUp();
-    network.feed(here, { kind: "watchNode", monitor: 1, node: there.id });
-    network.feed(here, { kind: "watchNode", monitor: 2, node: here.id });
+    network.feed(here, { kind: "monitorNode", monitor: 1, node: there.id });
+    network.feed(here, { kind: "monitorNode", monitor: 2, node: here.id });
     expect(here.fired).toEqual([]);
     network.down(here, there, "disconnected");
-    network.feed(here, { kind: "watchNode", monitor: 3, node: there.id });
+    network.feed(here, { kind: "monitorNode", monitor: 3, node: there.id });
     const reason = { kind: "nodeDown", node: there.id, cause: "disconnected" };
     expect(here.fired).toEqual([
       { monitor: 1, down: { node: there.id, reason } },
@@ -99,7 +99,7 @@ describe("a monitor", () => {
     const { network, here, there } = setUp();
     const pid = network.spawn(there);
     const [cancelled, kept] = [network.watch(here, pid), network.watch(here, pid)];
-    network.feed(here, { kind: "unwatch", monitor: cancelled });
+    network.feed(here, { kind: "demonitor", monitor: cancelled });
     network.deliver();
     network.exit(there, pid);
     network.deliver();
@@ -126,7 +126,7 @@ describe("monitors recover from lost messages", () => {
     const monitor = network.watch(here, former);
     network.deliver();
     network.loses = (message) => message.kind === "watch" || message.kind === "unwatch";
-    network.feed(here, { kind: "unwatch", monitor });
+    network.feed(here, { kind: "demonitor", monitor });
     network.watch(here, next);
     network.run(1_000);
     expect(there.monitors.counts.repairs).toBe(1);
@@ -171,7 +171,7 @@ describe("monitors recover from lost messages", () => {
     network.deliver();
     expect(there.monitors.gauges().watchesHeld).toBe(2);
     network.loses = (message) => message.kind === "unwatch";
-    for (const monitor of monitors) network.feed(here, { kind: "unwatch", monitor });
+    for (const monitor of monitors) network.feed(here, { kind: "demonitor", monitor });
     network.loses = () => false;
     network.run(1_000);
     expect(there.monitors.gauges().watchesHeld).toBe(0);
@@ -284,7 +284,7 @@ test("cancelling a monitor while its process exits triggers no resync of monitor
   network.deliver();
   // The exit and unwatch messages cross, and a checksum follows. Then the exited process is watched again.
   network.exit(there, ended);
-  network.feed(here, { kind: "unwatch", monitor });
+  network.feed(here, { kind: "demonitor", monitor });
   network.nowMs += 1_000;
   network.feed(here, { kind: "tick" });
   network.watch(here, ended);
@@ -305,7 +305,7 @@ test("process monitors are never resynced between nodes when no message is lost"
     network.deliver();
     network.exit(there, pids[0]);
     network.deliver();
-    network.feed(here, { kind: "unwatch", monitor: monitors[1] ?? 0 });
+    network.feed(here, { kind: "demonitor", monitor: monitors[1] ?? 0 });
     network.run(700);
   }
   expect(there.monitors.counts.repairs).toBe(0);

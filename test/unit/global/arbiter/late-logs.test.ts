@@ -77,7 +77,7 @@ test.each([
   a.hold(cluster.nameAt(c));
   expect(c.scope.names.sizes.dockets).toBe(1);
   const wrongDigest = 1;
-  c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
+  c.act((nowMs) => c.scope.log.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
   expect(c.scope.names.sizes.dockets).toBe(0);
 });
 

@@ -5,7 +5,18 @@ import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
 import { copyString } from "../kernel/validation/text.ts";
 import { defineOwn } from "../kernel/values/graph-decoder.ts";
 import { Value } from "../kernel/values/value.ts";
-import { bytes, causeIn, type Field, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
+import {
+  bytes,
+  causeIn,
+  type Field,
+  nodeId,
+  oneOf,
+  optional,
+  pid,
+  type TypeOf,
+  text,
+  tuple,
+} from "./schema.ts";
 
 /** Maximum length of a transmitted error message, in UTF-16 code units of up to three bytes each. */
 const ERROR_MESSAGE_UNITS = 2_000;
@@ -24,15 +35,6 @@ export const ERROR_CAUSES = 4;
 /** A thrown value that is not an `Error` is sent as a value up to this size, and as a description otherwise. */
 const ERROR_VALUE_BYTES = 4_096;
 
-/** The wire form of what a process threw: an error's name, message and code, or any other thrown value. */
-interface WireError {
-  readonly errorName: string;
-  readonly message: string;
-  readonly code: string | undefined;
-  /** The encoded thrown value, if it was not an `Error`. */
-  readonly thrown: Uint8Array | undefined;
-}
-
 const cause = causeIn<NodeDownCause>(["left", "disconnected", "silent", "replaced"]);
 
 /** A string field that is truncated to `maxUnits` when written. Unlike `text`, it may be empty. */
@@ -47,12 +49,17 @@ export function truncatedText(maxUnits: number): Field<string> {
 }
 
 const errorName = truncatedText(ERROR_NAME_UNITS);
+
+/** The wire form of what a process threw: an error's name, message and code, or any other thrown value. */
 const wireError = tuple({
   errorName,
   message: truncatedText(ERROR_MESSAGE_UNITS),
   code: optional(errorName),
+  /** The encoded thrown value, if it was not an `Error`. */
   thrown: optional(bytes),
 });
+
+type WireError = TypeOf<typeof wireError>;
 
 /** A field for any thrown value. Writing never throws. */
 export const thrownError: Field<unknown> = {
@@ -60,7 +67,11 @@ export const thrownError: Field<unknown> = {
   write: (held) => wireError.write(toWire(held)),
 };
 
-const wireReason = oneOf({
+/**
+ * The wire field for a process's exit reason. An error arrives as an `Error` with the same name, message and `code`, truncated if
+ * very long. Its stack and cause are omitted: only the caller of a failed call receives those.
+ */
+export const exitReason: Field<ExitReason> = oneOf({
   normal: [0, {}],
   killed: [1, {}],
   error: [2, { error: thrownError }],
@@ -70,12 +81,6 @@ const wireReason = oneOf({
   nodeDown: [6, { node: nodeId, cause }],
   noSuchProcess: [7, {}],
 });
-
-/**
- * The wire field for a process's exit reason. An error arrives as an `Error` with the same name, message and `code`, truncated if
- * very long. Its stack and cause are omitted: only the caller of a failed call receives those.
- */
-export const exitReason: Field<ExitReason> = wireReason;
 
 /** Estimated memory of the objects that make up an `ErrorSummary`. */
 const SUMMARY_BYTES = 400;

@@ -25,35 +25,29 @@ export class Subjects {
   /** This node's name as a subject token, as used in its subjects and in NATS permissions. */
   readonly token: string;
   /** The first bytes of the cluster's hash. Frames carry them too. */
-  readonly clusterHash: Uint8Array;
+  readonly clusterHash: Buffer;
   readonly all: string;
   /** The prefix of the subjects of topics that the bus routes. They do not name their sender. */
   readonly topics: string;
   readonly #prefix: string;
   readonly #cluster: string;
-  /** Cached subjects of the scopes that this node has open. */
-  readonly #scopes = new Map<string, string>();
   readonly #parsed = new Map<string, Destination>();
 
   constructor(cluster: string, self: NodeId) {
     this.#cluster = cluster;
-    this.clusterHash = sha256(`rollcall/cluster\0${cluster}`).subarray(0, HASH_BYTES);
+    this.clusterHash = hashOf(`rollcall/cluster\0${cluster}`);
     this.token = nameToken(nameOfNode(self));
-    this.#prefix = `rc.${base64url(this.clusterHash)}.`;
+    this.#prefix = `rc.${this.clusterHash.toString("base64url")}.`;
     this.all = `${this.#prefix}all.${this.token}`;
     this.topics = `${this.#prefix}topic.`;
   }
 
   scopeHash(scope: string): string {
-    return base64url(sha256(`rollcall/scope\0${this.#cluster}\0${scope}`).subarray(0, HASH_BYTES));
+    return hashOf(`rollcall/scope\0${this.#cluster}\0${scope}`).toString("base64url");
   }
 
   scope(scope: string): string {
-    const known = this.#scopes.get(scope);
-    if (known !== undefined) return known;
-    const subject = `${this.#prefix}scope.${this.scopeHash(scope)}.${this.token}`;
-    this.#scopes.set(scope, subject);
-    return subject;
+    return `${this.#prefix}scope.${this.scopeHash(scope)}.${this.token}`;
   }
 
   /** Returns a node's private subject. If it has no subscriber, the node has no connection. */
@@ -120,10 +114,6 @@ function nameOfToken(token: string): string | undefined {
   return token !== "" && nameToken(name) === token ? name : undefined;
 }
 
-function sha256(text: string): Buffer {
-  return createHash("sha256").update(text).digest();
-}
-
-function base64url(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64url");
+function hashOf(text: string): Buffer {
+  return createHash("sha256").update(text).digest().subarray(0, HASH_BYTES);
 }

@@ -1,4 +1,5 @@
 import { Session } from "node:inspector";
+import { BoundedQueue } from "../../src/kernel/collections/bounded-queue.ts";
 import { HashTable } from "../../src/kernel/collections/hash-table.ts";
 
 interface RemoteObject {
@@ -49,6 +50,7 @@ export function retainedBy(root: object, skipped: readonly string[] = []): strin
 
 function itemsOf(value: object): readonly unknown[] | undefined {
   if (Array.isArray(value)) return value;
+  if (value instanceof BoundedQueue) return [...value];
   const isCollection = value instanceof Map || value instanceof Set || value instanceof HashTable;
   return isCollection ? [...value.values()] : undefined;
 }

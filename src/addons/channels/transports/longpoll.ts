@@ -68,8 +68,14 @@ export class LongPollTransport implements Transport {
   poll(signal: AbortSignal): Promise<PollAnswer> {
     // The user may have expired since the messages were queued. This then closes the session.
     this.#connection?.isRevoked();
-    return new Promise((poll) => {
-      signal.addEventListener("abort", () => this.#step({ kind: "pollGone", poll }));
+    return new Promise((resolve) => {
+      const onGone = (): void => this.#step({ kind: "pollGone", poll });
+      const poll: Poll = (answer) => {
+        // The listener would keep the messages in memory for as long as the client takes to read them.
+        signal.removeEventListener("abort", onGone);
+        resolve(answer);
+      };
+      signal.addEventListener("abort", onGone);
       this.#step({ kind: "poll", poll });
     });
   }

@@ -3,6 +3,7 @@ import type { ClientConnection } from "../../../../../src/addons/channels/connec
 import { checkLimits } from "../../../../../src/addons/channels/limits/limits.ts";
 import { LongPollTransport } from "../../../../../src/addons/channels/transports/longpoll.ts";
 import { fakeRealClock } from "../../../../support/clocks/fake-real-clock.ts";
+import { collectGarbage } from "../../../../support/memory/heap.ts";
 
 describe("a long-polling session", () => {
   const ended: string[] = [];
@@ -41,6 +42,18 @@ describe("a long-polling session", () => {
     expect(ended).toEqual(["ended", "closed"]);
     expect(await transport.poll(never())).toEqual({ status: 410, messages: [] });
     expect(await transport.receive(["[]"])).toBe(410);
+  });
+
+  test("a long-polling session keeps no answered messages while the client still reads the response", async () => {
+    const transport = open(idle);
+    const gone = new AbortController();
+    transport.send("hello");
+    const answered = await transport.poll(gone.signal).then(({ messages }) => new WeakRef(messages));
+    // A WeakRef keeps its target until the turn ends.
+    await new Promise(setImmediate);
+    collectGarbage();
+    expect(answered.deref()).toBeUndefined();
+    gone.abort();
   });
 
   test.each(["before", "after"])(

@@ -61,6 +61,31 @@ test("an idle object stops after one to two times idleMs, but its alarm is exact
     for (const afterMs of alarms) expect(afterMs).toBeCloseTo(300_000, -1);
   }));
 
+test("an object limits the rate of requests from all nodes", () =>
+  onThreeNodes(async (nodes, sim) => {
+    const Rate = defineObject("rate", {
+      state: () => ({ sinceMs: 0, count: 0 }),
+      calls: {
+        admit(self) {
+          if (self.nowMs - self.state.sinceMs >= 10_000) self.state = { sinceMs: self.nowMs, count: 0 };
+          self.state.count += 1;
+          return self.state.count <= 5;
+        },
+      },
+    });
+    for (const node of nodes) node.host(Rate);
+    await sim.sleep(2_000);
+    const admitted = async (user: string) => {
+      const requests = nodes.flatMap((node) =>
+        Array.from({ length: 10 }, () => node.object(Rate, user).admit()),
+      );
+      return (await Promise.all(requests)).filter(Boolean).length;
+    };
+    expect([await admitted("ann"), await admitted("ann"), await admitted("bob")]).toEqual([5, 0, 5]);
+    await sim.sleep(10_000);
+    expect(await admitted("ann")).toBe(5);
+  }));
+
 test("in a split, both sides can save an object in turn, each after it has loaded it", () =>
   onThreeNodes(async ([a, b, c], sim) => {
     const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });

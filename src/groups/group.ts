@@ -162,8 +162,12 @@ class LargeGroup {
   }
 
   #listFor({ owner }: Entry): NodeMemberList {
-    return getOrCreate(this.#byNode, owner.id, () => ({ first: undefined, last: undefined, size: 0 }));
+    return getOrCreate(this.#byNode, owner.id, emptyList);
   }
+}
+
+function emptyList(): NodeMemberList {
+  return { first: undefined, last: undefined, size: 0 };
 }
 
 /** Links two entries as neighbours. Undefined stands for an end of the list. */

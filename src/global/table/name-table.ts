@@ -329,12 +329,14 @@ export class NameTable {
   }
 
   #table(owner: NodeId): OwnerTable {
-    return getOrCreate(this.#owners, owner, () => ({
-      owner,
-      entries: new EntriesByProcess(this.budget),
-      heldCount: 0,
-    }));
+    return getOrCreate(this.#owners, owner, this.#newTable);
   }
+
+  readonly #newTable = (owner: NodeId): OwnerTable => ({
+    owner,
+    entries: new EntriesByProcess(this.budget),
+    heldCount: 0,
+  });
 
   #put(table: OwnerTable, entry: NameEntry, { reason, successor, ended }: NamePut): void {
     const isPlain = ended === undefined && successor === undefined && this.#isLive(entry);

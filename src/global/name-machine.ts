@@ -448,7 +448,10 @@ export class NameMachine {
 
 /** A holder that calls `reregister` gets a new registration, which watchers see as the same one. */
 function staysWithHolder(before: NameEntry, after: NameEntry): boolean {
-  return sameRegistration(before, after) || (after.takeover !== undefined && pidOf(before) === pidOf(after));
+  return (
+    sameRegistration(before, after) ||
+    (after.recordedTakeover !== undefined && pidOf(before) === pidOf(after))
+  );
 }
 
 function heldEvent(entry: NameEntry, kind: "registered" | "updated"): NameEvent {

@@ -56,8 +56,10 @@ export function writeFrequent(put: NamePut | MemberPut): unknown {
     name.successor.write(put.successor),
     name.ended.write(put.ended),
     put.was,
+    name.takeover.write(put.takeover),
   ];
-  if (put.takeover !== undefined) wire.push(name.takeover.write(put.takeover));
+  // A `push` would copy the array.
+  if (put.takeover === undefined) wire.pop();
   return wire;
 }
 

@@ -9,13 +9,13 @@ import { type Gauges, sumOf } from "../../kernel/telemetry/gauges.ts";
 import { packStamp, type Stamp, unpackStamp } from "../../kernel/time/hybrid-logical-clock.ts";
 import { exposeMeta, type Value } from "../../kernel/values/value.ts";
 import type { Contender, Registration } from "../../resolve/types.ts";
-import type { NameEnd, NamePut, Successor, Superseded, Takeover } from "./name-ops.ts";
+import type { NameEnd, NamePut, RecordedTakeover, Successor, Superseded, Takeover } from "./name-ops.ts";
 
 /** The fields of an operation that its entry keeps. */
 type EntryContent = Pick<
   NamePut,
   "name" | "id" | "serial" | "meta" | "stamp" | "claim" | "supersedes" | "was"
-> & { readonly takeover?: Takeover | undefined };
+> & { readonly takeover?: RecordedTakeover | undefined };
 
 /**
  * One node's entry for one name, as replicated on every node. Its content is immutable: a write replaces the entry. There may be
@@ -51,10 +51,10 @@ export class NameEntry {
   }
 
   static of(owner: NodeId, sequence: number, content: EntryContent, provisional = false): NameEntry {
-    const { id, stamp, supersedes, takeover, was } = content;
+    const { id, supersedes, takeover, was } = content;
     const isNew = (id === 0 || id === sequence) && supersedes.length === 0 && was === 0 && !provisional;
     if (isNew && takeover === undefined) return new NameEntry(owner, sequence, content);
-    return isNew && takeover?.caller === owner && takeover.stamp === stamp
+    return isNew && takeover === true
       ? new TakenEntry(owner, sequence, content)
       : new EntryWithHistory(owner, sequence, content, provisional);
   }
@@ -77,8 +77,13 @@ export class NameEntry {
     return 0;
   }
 
-  get takeover(): Takeover | undefined {
+  get recordedTakeover(): RecordedTakeover | undefined {
     return undefined;
+  }
+
+  get takeover(): Takeover | undefined {
+    const recorded = this.recordedTakeover;
+    return recorded === true ? { stamp: this.stamp, caller: this.owner } : recorded;
   }
 
   /** True if the previous holder announced this entry and the new owner's own log entry has not arrived yet. */
@@ -88,7 +93,7 @@ export class NameEntry {
 
   /** The operation that recreates this entry, for snapshots. It omits the clash verdict, which `OwnVerdicts` keeps. */
   get operation(): NamePut {
-    const { name, id, serial, meta, stamp, claim, supersedes, takeover, was } = this;
+    const { name, id, serial, meta, stamp, claim, supersedes, recordedTakeover, was } = this;
     return {
       kind: "namePut",
       name,
@@ -103,15 +108,15 @@ export class NameEntry {
       successor: undefined,
       ended: undefined,
       was,
-      takeover,
+      takeover: recordedTakeover,
     };
   }
 }
 
 /** The usual entry of a `reregister`. A gateway has one for each connection, so it takes no more memory than a plain one. */
 class TakenEntry extends NameEntry {
-  override get takeover(): Takeover {
-    return { stamp: this.stamp, caller: this.owner };
+  override get recordedTakeover(): true {
+    return true;
   }
 }
 
@@ -120,7 +125,7 @@ class EntryWithHistory extends NameEntry {
   readonly #id: number;
   readonly #supersedes: readonly Superseded[];
   readonly #was: number;
-  readonly #takeover: Takeover | undefined;
+  readonly #takeover: RecordedTakeover | undefined;
   readonly #provisional: boolean;
 
   constructor(owner: NodeId, sequence: number, content: EntryContent, provisional: boolean) {
@@ -144,7 +149,7 @@ class EntryWithHistory extends NameEntry {
     return this.#was;
   }
 
-  override get takeover(): Takeover | undefined {
+  override get recordedTakeover(): RecordedTakeover | undefined {
     return this.#takeover;
   }
 
@@ -197,8 +202,8 @@ export function toContender(entry: NameEntry): Contender {
 }
 
 export function toSuccessor(entry: NameEntry): Successor {
-  const { owner, id, sequence, serial, meta, stamp, supersedes, takeover } = entry;
-  return { owner, id, sequence, serial, meta, stamp, supersedes, takeover };
+  const { owner, id, sequence, serial, meta, stamp, supersedes, recordedTakeover } = entry;
+  return { owner, id, sequence, serial, meta, stamp, supersedes, takeover: recordedTakeover };
 }
 
 /** A name's holder changed on this node. */

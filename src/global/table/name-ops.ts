@@ -42,6 +42,9 @@ export interface Superseded {
 /** The `reregister` call that a registration stems from. It stays with the name in a transfer. */
 export type Takeover = TypeOf<typeof takeover>;
 
+/** A `Takeover` as an entry records it. `true` stands for the usual one, which the entry's owner called at the entry's stamp. */
+export type RecordedTakeover = Takeover | true;
+
 /** Log operation that creates or rewrites a node's entry for a name. */
 export type NamePut = Extract<NameOperation, { kind: "namePut" }>;
 
@@ -57,7 +60,7 @@ export interface Successor {
   readonly meta: Value;
   readonly stamp: Stamp;
   readonly supersedes: readonly Superseded[];
-  readonly takeover?: Takeover | undefined;
+  readonly takeover?: RecordedTakeover | undefined;
 }
 
 export type NameEnd = TypeOf<typeof nameEnd>;
@@ -109,7 +112,12 @@ const settledClash = tuple({ contenders, winner: optional(pid), losers });
 
 /** `stamp` is when `reregister` was called, on the caller's clock. */
 export const takeover = tuple({ stamp, caller: nodeId });
-const maybeTakeover = optional(takeover);
+
+const recordedTakeover: Field<RecordedTakeover> = {
+  read: (wire) => wire === true || takeover.read(wire),
+  write: (held) => held === true || takeover.write(held),
+};
+const maybeTakeover = optional(recordedTakeover);
 
 const successor = optional<Successor>({
   read(wire) {
@@ -133,7 +141,7 @@ const successor = optional<Successor>({
     next.meta.bytes,
     next.stamp,
     supersedes.write(next.supersedes),
-    ...(next.takeover === undefined ? [] : [takeover.write(next.takeover)]),
+    ...(next.takeover === undefined ? [] : [recordedTakeover.write(next.takeover)]),
   ],
 });
 
@@ -169,7 +177,7 @@ export const nameOperations = {
       /** For a tombstone, the serial of the process that held the name, to notify holders it took the name from. 0 if not needed. */
       was: nat,
       /** Nodes of 0.9.0 neither write nor read it. So it must not affect which holder a table shows. */
-      takeover: trailing(takeover),
+      takeover: trailing(recordedTakeover),
     },
   ],
   nameDrop: [

@@ -22,9 +22,10 @@ export function laterOf(left: Taker | undefined, right: Taker | undefined): Take
 /** Returns the holder with the latest call, of `known` and these entries. */
 export function latestTaker(entries: readonly NameEntry[], known?: Taker): Taker | undefined {
   let latest = known;
-  for (const entry of entries)
-    if (entry.takeover !== undefined)
-      latest = laterOf(latest, { pid: pidOf(entry), takeover: entry.takeover });
+  for (const entry of entries) {
+    const { takeover } = entry;
+    if (takeover !== undefined) latest = laterOf(latest, { pid: pidOf(entry), takeover });
+  }
   return latest;
 }
 

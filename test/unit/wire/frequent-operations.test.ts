@@ -20,6 +20,7 @@ describe.each([
     "registers a name",
     [0, "name", 1, 2, META, STAMP, 3, [[NODE, 4, 1]], [0], SETTLED, SUCCESSOR, [[NODE, 9]], 10],
   ],
+  ["takes a name over", [0, "name", 1, 2, META, STAMP, 3, [], null, null, null, null, 0, true]],
   ["adds a group member", [3, "group", 1, META, 2]],
 ])("the replicated operation that %s", (_, wire) => {
   test("the optimised and generic codecs give the same result", () => {

@@ -69,3 +69,19 @@ test.each<[NameEnd, unknown[]]>([
     [[owner, 8]],
   ]);
 });
+
+test.each([
+  ["its owner", true, true],
+  ["another node", { stamp, caller: owner }, [stamp, owner]],
+] as const)("a registration and a successor carry the takeover that %s called", (_caller, takeover, wire) => {
+  const put: NamePut = {
+    ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes: [] },
+    ...{ reason: undefined, settled: undefined, ended: undefined, was: 0 },
+    successor: { ...successor, takeover },
+    takeover,
+  };
+  expectWire(put, [
+    ...[0, "x", 1, 2, meta.bytes, stamp, 3, []],
+    ...[null, null, [...WIRE_SUCCESSOR, wire], null, 0, wire],
+  ]);
+});

@@ -38,17 +38,24 @@ export async function runDoctor(flags: CommonFlags): Promise<number> {
   const hasNats = environment.nats !== undefined && !bus.some(({ level }) => level === "fail");
   const detection = hasNats ? [await checkServerQuery(environment, interrupts.signal)] : [];
   if (interrupts.exitCode !== undefined) return interrupts.exitCode;
+  const probed = stores.flatMap((store) => store.findings);
   const findings = [
     checkNodeVersion(process.version),
     ...bus,
     ...detection,
     ...checkRedisEncryption(environment),
-    ...stores.flatMap((store) => store.findings),
-    ...cluster,
+    ...probed,
+    // The node logs some of what the probes of its servers have found.
+    ...cluster.filter((logged) => !probed.some((found) => isSame(found, logged))),
   ];
   if (flags.json === true) output.document(findings);
   else for (const line of findings.flatMap(linesOf)) output.line(line);
   return findings.some(({ level }) => level === "fail") ? EXIT.failed : EXIT.ok;
+}
+
+/** Either text may begin with the server's name. */
+function isSame(left: Finding, right: Finding): boolean {
+  return left.level === right.level && (left.what.endsWith(right.what) || right.what.endsWith(left.what));
 }
 
 const colors = createColors();

@@ -91,6 +91,17 @@ test("`doctor` reports the warning about a small heap as plain text", async () =
   expect(lines).toContainEqual(expect.stringMatching(/^warn cluster: The default byte limits .* heap\.$/));
 });
 
+test("`doctor` reports once what both its probe and its node find", async () => {
+  await using nats = await NatsServer.start();
+  await using redis = await RedisServer.start();
+  const leases = redisLeases([redis.url], { ttlMs: TTL_MS });
+  await using node = await startNode({ cluster: "default", bus: natsBus({ servers: nats.url }), leases });
+  await node.strictNames.register("job", node.spawn(), { wait: true, timeoutMs: 60_000 });
+  const variables = { NATS_URL: nats.url, REDIS_URLS: redis.url, ROLLCALL_LEASE_TTL_MS: String(TTL_MS) };
+  const { lines } = await doctor(variables);
+  expect(lines.filter((line) => line.includes("Only one Redis server"))).toHaveLength(1);
+});
+
 test("`doctor` detects Redis servers that evict keys, are duplicates, or have lost data", async () => {
   await using a = await RedisServer.start();
   await using evicting = await RedisServer.start({ config: "maxmemory 100mb\nmaxmemory-policy allkeys-lru" });

@@ -5,6 +5,7 @@ export { connect } from "./addons/channels/client/connect.ts";
 export type {
   Client,
   ConnectionState,
+  ConnectionStore,
   ConnectOptions,
   HandleOptions,
   Live,

@@ -1,6 +1,10 @@
 /** @module rollcall/socket.io */
 
-export type { RollcallAdapter } from "./addons/socket-io/adapter.ts";
+export type {
+  Namespace as AdapterNamespace,
+  RecoveryStats,
+  RollcallAdapter,
+} from "./addons/socket-io/adapter.ts";
 export { adapterOf, createAdapter } from "./addons/socket-io/create-adapter.ts";
 export {
   createEmitter,

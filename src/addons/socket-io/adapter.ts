@@ -9,8 +9,10 @@ import { type AdapterStats, isAnswered } from "./mesh.ts";
 import type { CommandKind, Flags } from "./operations.ts";
 import { type RefusalReason, roomsOf, type Session } from "./session.ts";
 
+/** What the adapter needs of a Socket.IO namespace. */
 export type Namespace = { readonly name: string; readonly server: object };
 
+/** The state of connection recovery on one server. */
 export interface RecoveryStats {
   /** Sockets and absent clients that can recover. */
   readonly sessions: number;

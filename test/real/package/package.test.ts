@@ -288,6 +288,11 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
 
   test("a dependent library can emit type declarations that refer to ClusterNode", async () => {
     const source = `import { type ClusterNode, defineService, type Protocol, type RegistryDefinition } from "rollcall";
+import { connect } from "rollcall/channels/client";
+import { adapterOf, createAdapter } from "rollcall/socket.io";
+export const adapter = (node: ClusterNode) => createAdapter(node);
+export const adapterStats = (server: Parameters<typeof adapterOf>[0]) => adapterOf(server).stats();
+export const { connection } = connect("/socket");
 export const namesOf = <P extends Protocol>(node: ClusterNode, names: RegistryDefinition<"names", P>) => node.names.of(names);
 export const Prices = defineService("prices", { reads: { quote: (_, sku: string) => 1, echo: <T,>(_: unknown, x: T) => x } });
 export const callsGenericMethod = (node: ClusterNode) => node.service(Prices).echo("hello");

@@ -254,6 +254,12 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         find: "if (!this.isFlowing) throw new Error(",
         replace: "if (!this.#options.connection.connected) throw new Error(",
       },
+      // The wait for receipts has the same check.
+      {
+        file: "src/wire/outbox.ts",
+        find: "if (!this.isFlowing || !(await repair.untilReceived(sequence)))",
+        replace: "if (!(await repair.untilReceived(sequence)))",
+      },
     ],
     detectedBy: ["a flushed message survives its node's crash"],
     seeds: 350,

@@ -1,3 +1,4 @@
+import { INVARIANT_CLIENT_CALLS_KEEP_ORDER } from "../../../tools/sim/channels/invariants.ts";
 import { INVARIANT_SETTLES } from "../../../tools/sim/liveness/invariants.ts";
 import { INVARIANT_RETRY_KEEPS_PLACE } from "../../../tools/sim/reconnects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
@@ -129,6 +130,21 @@ export const SURVIVORS: readonly Survivor[] = [
     ],
     detectedBy: [INVARIANT_RETRY_KEEPS_PLACE],
     seeds: 500,
+  },
+  {
+    name: "channels: a lost call is repeated after a later one",
+    needs: "the same loss, between two calls of one client",
+    tier: "channels",
+    setupEdits: [
+      {
+        file: "src/features/objects/host/retry-order.ts",
+        find: 'if (typeof follows !== "number") return true;',
+        replace: "return true;",
+      },
+    ],
+    edits: [{ file: "src/addons/channels/live/live-objects.ts", find: "lastCall = result;", replace: "" }],
+    detectedBy: [INVARIANT_CLIENT_CALLS_KEEP_ORDER],
+    seeds: 1_500,
   },
   {
     name: "a deferred down notification replaces one that has just arrived",

@@ -96,6 +96,8 @@ export class RollcallRecordingClient extends RecordingClient {
 export class PhoenixRecordingClient extends RecordingClient {
   /** The lobby's broadcasts, which have no history. */
   readonly shouts: string[] = [];
+  /** How often the client had to join the lobby again. */
+  lobbyRejoins = 0;
   readonly presences: PresenceView;
   readonly #lobby: Channel;
   readonly #client: PhoenixClient;
@@ -125,6 +127,9 @@ export class PhoenixRecordingClient extends RecordingClient {
     this.#ledger.join();
     this.#lobby = this.#client.socket.channel(LOBBY);
     this.#lobby.on("shouted", ({ line }) => void this.shouts.push(line));
+    this.#lobby.onError(() => {
+      this.lobbyRejoins += 1;
+    });
     this.presences = new PresenceView(this.#lobby);
     this.#lobby.join();
   }

@@ -38,6 +38,7 @@ const clients: RecordingClient[] = [];
 let nats: NatsServer;
 let redis: RedisServer;
 let routing: Routing;
+let shoutRounds = 0;
 
 function own<T extends AsyncDisposable>(resource: T): T {
   resources.push(resource);
@@ -204,7 +205,10 @@ async function expectInvariants(): Promise<void> {
   }
 }
 
-/** Each client sees all of them present once, and then gets a new broadcast of each, once. */
+/**
+ * Each client sees all of them present once, and then gets a new broadcast of each, once. A server has its clients join again a
+ * moment after a gap. Only such a client may miss a broadcast, and the check then applies to its new join.
+ */
 async function expectLobbyWorks(): Promise<void> {
   const members = clients.filter((client) => client instanceof PhoenixRecordingClient);
   const everybody = Object.fromEntries(members.map(({ name }) => [name, [undefined]]));
@@ -215,9 +219,15 @@ async function expectLobbyWorks(): Promise<void> {
       what: () => JSON.stringify(members.map(({ presences }) => presences.shown)),
     },
   );
-  const lines = members.map(({ name, shouts }) => `${name}:${shouts.length}`);
+  shoutRounds += 1;
+  const lines = members.map(({ name }) => `${name}:${shoutRounds}`);
+  const rejoins = members.map(({ lobbyRejoins }) => lobbyRejoins);
+  const hasAll = ({ shouts }: PhoenixRecordingClient) => lines.every((line) => shouts.includes(line));
   await Promise.all(members.map((member, index) => member.shout(lines[index] ?? "")));
-  await eventually(() => members.every(({ shouts }) => lines.every((line) => shouts.includes(line))));
+  await eventually(() =>
+    members.every((member, index) => hasAll(member) || member.lobbyRejoins !== rejoins[index]),
+  );
+  if (!members.every(hasAll)) await expectLobbyWorks();
   for (const { shouts } of members) expect(new Set(shouts).size).toBe(shouts.length);
 }
 

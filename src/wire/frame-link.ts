@@ -1,3 +1,4 @@
+import { appended } from "../kernel/collections/appended.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { tagOf } from "./link-header.ts";
 import type { OutgoingFrame } from "./outgoing-frame.ts";
@@ -6,7 +7,7 @@ import type { OutgoingFrame } from "./outgoing-frame.ts";
 export class FrameLink {
   readonly tag: number;
   /** The frames that the peer has not acknowledged, by rising sequence number. Its send window bounds them. */
-  readonly kept: OutgoingFrame[] = [];
+  kept: OutgoingFrame[] = [];
   /** The frame that the next one follows. It returns to 0 for a resend, because the peer then has all that precedes it. */
   last = 0;
   /** The highest value that `last` has had. */
@@ -34,7 +35,7 @@ export class FrameLink {
   }
 
   keep(frame: OutgoingFrame): void {
-    this.kept.push(frame);
+    this.kept = appended(this.kept, frame);
     this.last = frame.sequence;
     if (this.last > this.newest) this.newest = this.last;
   }
@@ -45,7 +46,7 @@ export class FrameLink {
     let count = 0;
     while (count < kept.length && (kept[count] as OutgoingFrame).sequence <= has) count += 1;
     if (count === 0) return false;
-    if (count === kept.length) kept.length = 0;
+    if (count === kept.length) this.kept = [];
     else kept.splice(0, count);
     this.silentTicks = 0;
     return true;

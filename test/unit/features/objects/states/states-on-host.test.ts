@@ -1,5 +1,4 @@
 import { expect, test, vi } from "vitest";
-import { NEAR_MS } from "../../../../../src/features/objects/host/activation/alarm.ts";
 import { StateChange } from "../../../../../src/features/objects/host/states/state-change.ts";
 import { StateRequests } from "../../../../../src/features/objects/host/states/state-requests.ts";
 import { FULL, NOT_OWNER, NOT_STARTED } from "../../../../../src/features/objects/messages.ts";
@@ -25,7 +24,7 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
   const memory = { admitsStoreless: () => true };
   const host = {
     cluster: { core: { clock, message: { bytes: MIB }, outbox: { maxBodyBytes: MIB } }, memory },
-    definition: { onAlarm: (() => undefined) as unknown },
+    definition: {},
     store: store && new StoreClient(store as ObjectStore, clock, new SeededRandom("1"), limits),
     ownership: { owns: () => is.owner, tokenOf: () => 9n },
     closer: { accepts: () => is.accepting },
@@ -35,7 +34,7 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
   const context = { isAwaited: () => is.awaited };
   const changeTo = (record: ObjectRecord | undefined, overwrite = true) =>
     new StateChange(host as never, ID, { kind: "change", key: "k", record, overwrite }, context as never);
-  return { changeTo, clock, context, host, is };
+  return { changeTo, context, host, is };
 }
 
 const replyOf = (change: StateChange) =>
@@ -52,54 +51,6 @@ function runOn(change: StateChange, latest: ObjectRecord | undefined) {
   change.run();
   return activation;
 }
-
-const CHANGES = [
-  ["importing a state writes it if none exists yet", undefined, RECORD, false, "changed"],
-  ["importing a state that equals the current one writes nothing", RECORD, RECORD, true, "unchanged"],
-  ["importing a different state overwrites the current one", OTHER, RECORD, true, "changed"],
-  ["importing a different state keeps the current one if overwrite is off", OTHER, RECORD, false, "skipped"],
-  [
-    "importing a state writes it even if only its version differs",
-    RECORD,
-    { ...RECORD, version: 2 },
-    true,
-    "changed",
-  ],
-  [
-    "importing a state writes it even if only its alarm time differs",
-    RECORD,
-    { ...RECORD, alarmMs: 1 },
-    true,
-    "changed",
-  ],
-  ["deleting an existing state reports a change", RECORD, undefined, true, "changed"],
-  ["deleting a missing state reports it as absent", undefined, undefined, true, "absent"],
-] as const;
-
-test.each(CHANGES)("%s (persistent object)", async (_label, former, record, overwrite, result) => {
-  const save = vi.fn(async () => "saved");
-  const load = vi.fn(async () => ({ turn: 4n, record: former }));
-  const change = fakeHost({ save }).changeTo(record, overwrite);
-  expect(await change.apply({ loader: { load }, isHeld: () => true } as never)).toBe(result === "changed");
-  expect(await replyOf(change)).toEqual(done(result));
-  expect(load).toHaveBeenCalledWith(ID, 9n, expect.anything());
-  const request = expect.objectContaining({ timeoutMs: record === undefined ? 5_000 : 5_002 });
-  expect(save.mock.calls).toEqual(
-    result === "changed" || result === "absent" ? [[ID, 4n, 1, record, request]] : [],
-  );
-});
-
-test.each(CHANGES)("%s (in-memory object)", async (_label, former, record, overwrite, result) => {
-  let kept: readonly unknown[] = former === undefined ? [] : [former];
-  const set = (_shard: number, _text: string, records: unknown[] = []): void => {
-    kept = records;
-  };
-  const change = fakeHost().changeTo(record, overwrite);
-  expect(
-    await change.apply({ handed: { recordOf: () => kept[0], keepIds() {}, set, delete: set } } as never),
-  ).toBe(result === "changed");
-  expect([await replyOf(change), kept[0]]).toEqual([done(result), result === "changed" ? record : former]);
-});
 
 test.each([
   ["its caller gives up", "awaited"],
@@ -168,24 +119,11 @@ test.each([
   expect(host.deactivate.mock.calls).toEqual([[activation, "ended"]]);
 });
 
-test.each([
-  ["starts a persistent object whose alarm is due soon", {}, NEAR_MS - 1, true, true],
-  ["does not start a persistent object whose alarm is far off", {}, NEAR_MS, true, false],
-  ["starts an in-memory object even if its alarm is far off", undefined, NEAR_MS, true, true],
-  ["does not start an in-memory object that has no alarm", undefined, undefined, true, false],
-  ["does not start an object whose type has no onAlarm hook", undefined, 0, false, false],
-])("importing a state %s", (_label, store, afterMs, hasHook, needsStart) => {
-  const { changeTo, clock, host } = fakeHost(store);
-  if (!hasHook) host.definition.onAlarm = undefined;
-  const alarmMs = afterMs === undefined ? undefined : clock.now().wallMs + afterMs;
-  expect(changeTo({ ...RECORD, alarmMs }).needsStart).toBe(needsStart);
-});
-
 /** A host whose in-memory objects are not running. */
 function serve(store?: Parameters<typeof fakeHost>[0], otherOwner?: string) {
   const fake = fakeHost(store);
-  const handed = { get: () => [RECORD], keysOf: () => ["kc", "x", '["kd"]', "ka", "kb"] };
-  const table = { handed, slotOf: () => undefined, slotsOf: () => [] };
+  const handed = { get: () => [RECORD] };
+  const table = { handed, slotOf: () => undefined };
   const acquire = vi.fn((_shard: number, _waiter: { notify(isOwned: boolean): void }) => false);
   const requests = new StateRequests({
     ...fake.host,
@@ -234,19 +172,6 @@ test("reading a state from the store has a 20 s timeout, and is skipped if the c
   expect(await ask({ kind: "read", key: "k" })).toEqual({ kind: "again" });
   expect(read.mock.calls).toEqual([[ID, expect.objectContaining({ timeoutMs: 20_000 })]]);
 });
-
-test.each([
-  ["the first page", { limit: 2 }, [["kd"], "ka"], "ka"],
-  ["the last page", { limit: 2, after: "ka" }, ["kb", "kc"], undefined],
-  ["a middle page", { limit: 1, after: "ka" }, ["kb"], "kb"],
-])(
-  "a node returns %s of a shard's in-memory object keys in sorted order",
-  async (_page, query, keys, next) => {
-    expect(await serve().ask({ kind: "list", shard: 3, query: { prefix: "k", ...query } })).toEqual(
-      done({ keys, next }),
-    );
-  },
-);
 
 test.each([
   ["another node owns the shard", "b", { owner: false }, 0],

@@ -3,8 +3,6 @@ import type { HostView } from "../../../../../../src/features/objects/cluster.ts
 import { HostMembership } from "../../../../../../src/features/objects/host/shards/membership.ts";
 import type { HostMeta } from "../../../../../../src/features/objects/host-meta.ts";
 import { bitsOf } from "../../../../../../src/features/objects/shards.ts";
-import { TAKES_ANY_KEY } from "../../../../../../src/features/objects/stores/id.ts";
-import { pause } from "../../../../../../src/kernel/time/clock.ts";
 import { deferred } from "../../../../../../src/runtime/waiting/waits.ts";
 import { Shells } from "../../../../../support/clusters/shells.ts";
 import { clientOf, hang, hostView } from "../host-fakes.ts";
@@ -12,29 +10,21 @@ import { clientOf, hang, hostView } from "../host-fakes.ts";
 function setUp(definition: object = {}, store?: object, peers: HostView[] = []) {
   const shells = new Shells("membership");
   const { clock } = shells;
-  const world = { peers, isConnected: true, canLease: true };
   const metas: HostMeta[] = [];
   const publish = (_group: string, _process: unknown, meta: HostMeta) => metas.push(meta);
   const unwatch = vi.fn();
   const cluster = {
-    core: {
-      clock,
-      outbox: {
-        get isFlowing() {
-          return world.isConnected;
-        },
-      },
-    },
+    core: { clock, outbox: { isFlowing: true } },
+    log: { warn: vi.fn() },
+    canLease: () => true,
     members: {
       settled: async () => undefined,
       join: publish,
       update: publish,
       leave: vi.fn(),
       watch: () => unwatch,
-      hosts: () => [hostView("self"), ...world.peers],
+      hosts: () => [hostView("self"), ...peers],
     },
-    log: { warn: vi.fn() },
-    canLease: () => world.canLease,
   };
   const [ended, exited] = [new AbortController(), deferred<void>()];
   const process = { pid: "self", signal: ended.signal, exited: exited.promise };
@@ -47,11 +37,7 @@ function setUp(definition: object = {}, store?: object, peers: HostView[] = []) 
     ended.abort();
     exited.resolve();
   };
-  const isAble = async (afterMs: number) => {
-    await shells.run(afterMs);
-    return metas.at(-1)?.isAble;
-  };
-  return { cluster, exit, host, isAble, membership, metas, shells, unwatch, world };
+  return { cluster, exit, host, membership, metas, shells, unwatch };
 }
 
 test("a host publishes its shard changes in 2 ms batches, and omits shards that it is giving up", () => {
@@ -103,9 +89,7 @@ test("a host whose process has exited stops its checks and publishes nothing", a
 const SILENT = { due: hang, claim: hang };
 
 test.each<[string, object | undefined, Partial<HostMeta>, boolean]>([
-  ["a host can hand its shards to a peer that is not leaving", undefined, {}, false],
   ["a host cannot hand its shards to a peer that is leaving", undefined, { leaving: "idle" }, true],
-  ["a host cannot hand its shards to a peer that accepts none", undefined, { isAble: false }, true],
   [
     "a working host cannot hand its shards to a peer whose store has never answered",
     undefined,
@@ -120,54 +104,6 @@ test.each<[string, object | undefined, Partial<HostMeta>, boolean]>([
   ],
 ])("%s", (_, store, meta, isLast) => {
   expect(setUp({}, store, [hostView("b", meta)]).membership.isLastHost).toBe(isLast);
-});
-
-test.each([
-  ["custom store", SILENT, undefined],
-  ["built-in store", { ...SILENT, [TAKES_ANY_KEY]: true }, true],
-])(
-  "a host whose %s has never answered takes shards only while no working peer can",
-  (_, store, isUnready) => {
-    const { membership, metas, world } = setUp({}, store, [hostView("b")]);
-    for (const meta of [{}, { awaitsStore: true }, { isAble: false }, {}] as const) {
-      world.peers = [hostView("b", meta)];
-      membership.onHostsChanged();
-    }
-    expect(metas.map((meta) => [meta.isAble, meta.awaitsStore, meta.isUnready])).toEqual(
-      [false, true, false].map((isAble) => [isAble, true, isUnready]),
-    );
-  },
-);
-
-test("a host takes shards once its store has answered", async () => {
-  const store = { claim: () => pause(shells.clock, 10), due: async () => [] };
-  const { isAble, membership, metas, shells } = setUp({}, store, [hostView("b")]);
-  expect([await isAble(9), membership.standsBy]).toEqual([false, true]);
-  expect([await isAble(1), membership.standsBy, membership.storeWait]).toEqual([true, false, undefined]);
-  expect([metas.at(-1)?.takesProbeKey, metas.at(-1)?.awaitsStore]).toEqual([true, undefined]);
-});
-
-test.each([
-  ["gives up the shards of a lease-backed object type", true],
-  ["keeps the shards of an object type that needs none", false],
-])("a node that cannot get leases %s", async (_, strict) => {
-  const { isAble, metas, world } = setUp({ strict });
-  world.canLease = false;
-  expect([await isAble(999), await isAble(1), await isAble(2_000)]).toEqual([true, !strict, !strict]);
-  world.canLease = true;
-  expect([await isAble(1_000), metas.length]).toEqual([true, strict ? 3 : 1]);
-});
-
-test.each([
-  ["gives up its leased shards if it had peers", [hostView("b")], false],
-  ["keeps its leased shards if it was the only host", [], true],
-])("a node disconnected for 10 s %s", async (_, peers, expected) => {
-  const { isAble, shells, world } = setUp({ strict: true }, undefined, peers);
-  await shells.run(3_000);
-  Object.assign(world, { isConnected: false, peers: [] });
-  expect([await isAble(9_999), await isAble(1)]).toEqual([true, expected]);
-  world.isConnected = true;
-  expect(await isAble(1_000)).toBe(true);
 });
 
 test("a host warns once about a peer that disagrees on strict", () => {

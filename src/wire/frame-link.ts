@@ -29,6 +29,11 @@ export class FrameLink {
     this.tag = tagOf(node);
   }
 
+  /** True if neither side waits for an acknowledgement, so that a frame without user messages has nothing to say. */
+  get isSettled(): boolean {
+    return !this.isAckDue && this.kept.length === 0;
+  }
+
   /** What a frame without user messages tells the peer, so that it notices the loss of the last frames too. */
   get unacknowledged(): number {
     return this.kept.length === 0 ? 0 : this.last;

@@ -1,7 +1,7 @@
 import { hashText } from "../kernel/hash.ts";
 import type { NodeId } from "../kernel/ids.ts";
 
-// A link header is alone in the last segment of its frame. Nearly every frame has one, so it is written and read in place:
+// A link header is alone in the last segment of its frame. Every frame of a call has one, so it is written and read in place:
 //
 //    0  0x92, 112, 0xc6, u32     MessagePack for a flow message with one byte array, which 0.9.0 skips as unknown
 //    7  u48, u48                 `after` and `has`

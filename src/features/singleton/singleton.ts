@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
 import { BusClosedError, messageOf } from "../../kernel/errors/errors.ts";
-import { digestBytes, hashText, rendezvousWeight } from "../../kernel/hash.ts";
+import { hashText, rendezvousWeight } from "../../kernel/hash.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
@@ -23,6 +23,7 @@ import {
   type CallbackOwner,
   StartTimeoutError,
 } from "./callback-waits.ts";
+import { afterFailedStart, mustWithhold } from "./failed-state.ts";
 import { JobHandover } from "./handover.ts";
 import type { SingletonDirectory } from "./job-directory.ts";
 import type { JobSettings } from "./job-settings.ts";
@@ -40,9 +41,7 @@ const FAILED_WARNING =
   "A singleton could not start or stop on this node. Another node may run it. This one tries again later.";
 const RUN_FAILED_WARNING = "A singleton has called fail(), and will start again.";
 const LATE_STOP_WARNING = "A singleton that started too late could not be stopped.";
-const STATE_DROPPED = "A singleton keeps failing to start, so its next run gets no handed state.";
-/** With the backoff, these take about a minute. The state may be the cause, and would then block the job for ever. */
-const MAX_STARTS_WITH_STATE = 7;
+const STATE_DROPPED = "A singleton keeps failing to start with its state, so this run gets no handed state.";
 /** Error messages are cut to this length before they are shared with other nodes, because metadata is limited in size. */
 const MAX_ERROR_CHARS = 500;
 
@@ -87,6 +86,8 @@ export class Candidate<T> implements Singleton {
   /** Set from the end of `start` to the end of `stop`. */
   #running: HeldName | undefined;
   #failures: number;
+  /** True if the current attempt has made its state suspect. */
+  #skipsBackoff = false;
   #leavesInTurn: Promise<void> | undefined;
   #messagesReturned: Promise<void> | undefined;
 
@@ -221,6 +222,7 @@ export class Candidate<T> implements Singleton {
   async #attempt(isOfFamily: boolean): Promise<void> {
     const { signal } = this.#leaving;
     let role: SingletonRun<T> | undefined;
+    this.#skipsBackoff = false;
     try {
       role = new SingletonRun<T>(this.#core, this.#name);
       await this.#acquireAndRun(role);
@@ -235,7 +237,7 @@ export class Candidate<T> implements Singleton {
       // `fail` has logged its error, and a `start` that rejects afterwards only reports the abort.
       if (failure === undefined || (role?.hasStop === true && error !== failure.error))
         this.#owner.log.warn({ singleton: this.#name, error }, FAILED_WARNING, undefined, this.#name);
-      await this.#backOff(failure?.error ?? error);
+      if (!this.#skipsBackoff) await this.#backOff(failure?.error ?? error);
     }
   }
 
@@ -339,7 +341,9 @@ export class Candidate<T> implements Singleton {
     const { directory, log } = this.#context;
     const started = await this.#startJob(hold, role);
     if (started === undefined) return;
-    let state = started.unusedState;
+    const { isWithheld, unusedState } = started;
+    let state = unusedState;
+    if (isWithheld && unusedState === undefined) log.warn({ singleton: this.#name }, STATE_DROPPED);
     const hasFailedInStart = role.failure !== undefined;
     const why = (): SingletonStopReason => {
       if (this.#member.signal.aborted) return "stopped";
@@ -368,9 +372,12 @@ export class Candidate<T> implements Singleton {
       // A job that has lost its name must end now. Others wait for their turn, which does not count as the time of `stop`.
       const { stopped } = await role.beginStop(why() === "lost" ? undefined : this.#member, why);
       const result = await awaitCallback(this.#owner, "stop", stopped, hold, () => true);
-      if (role.hasStop) state = result !== undefined && canHandOver() ? role.encodeResult(result) : undefined;
+      // The result of a run that has neither got the state nor begun its work must not replace that state.
+      if (role.hasStop && !(isWithheld && unusedState !== undefined))
+        state = result !== undefined && canHandOver() ? role.encodeResult(result) : undefined;
     } finally {
-      if (canHandOver()) await this.#handover.offer(hasFailedInStart ? this.#afterFailedStart(state) : state);
+      if (canHandOver() && hasFailedInStart) this.#countFailedStart(state, isWithheld);
+      if (canHandOver()) await this.#handover.offer(state);
       directory.stopping -= 1;
       this.#running = undefined;
       counts.singletonsRunning -= 1;
@@ -384,21 +391,24 @@ export class Candidate<T> implements Singleton {
   async #startJob(
     hold: HeldName,
     role: SingletonRun<T>,
-  ): Promise<{ readonly unusedState: Value | undefined } | undefined> {
+  ): Promise<{ readonly unusedState: Value | undefined; readonly isWithheld: boolean } | undefined> {
     const { signal } = role;
     const { lease, lost } = hold;
+    const giver = this.#handover.hasState
+      ? this.#status
+      : this.#others().find(({ meta }) => meta.hands)?.meta;
+    const failedState = giver?.failedState;
     // A family's job takes its backoff from node to node, and so its count.
-    const failedState =
-      this.#status.family && this.#others().find(({ meta }) => meta.hands)?.meta.failedState;
-    if (failedState) this.#updateStatus({ failedState });
+    if (failedState && this.#status.family !== undefined) this.#updateStatus({ failedState });
     const state = await this.#handover.fetch(lease?.token);
+    const isWithheld = mustWithhold(state, failedState);
     const isHeld = (): boolean => lease?.isHeld() !== false && !signal.aborted;
     let started = undefined as Promise<void> | undefined;
     let hasStarted = false;
     try {
       const turn = this.#core.runQueue.runOrWait(() => {
         if (!isHeld()) return;
-        const handoverState = state?.mutableCopy() as T | undefined;
+        const handoverState = isWithheld ? undefined : (state?.mutableCopy() as T | undefined);
         this.#context.runs.set(this.#name, role);
         started = role.start(this.#start, {
           handed: handoverState,
@@ -419,7 +429,7 @@ export class Candidate<T> implements Singleton {
       const work = abandonAfterFailure(this.#owner, started, role);
       await awaitCallback(this.#owner, "start", work, hold, mayGiveUp);
       hasStarted = true;
-      return { unusedState: signal.aborted ? state : undefined };
+      return { unusedState: signal.aborted ? state : undefined, isWithheld };
     } finally {
       if (!hasStarted) {
         role.end();
@@ -433,22 +443,18 @@ export class Candidate<T> implements Singleton {
           .catch((error: unknown) =>
             this.#core.logger.warn({ singleton: this.#name, error }, LATE_STOP_WARNING),
           );
+        if (started && !lost.aborted) this.#countFailedStart(state, isWithheld);
         // Pass the unused handover state on to the next holder.
-        if (!lost.aborted) await this.#handover.offer(started ? this.#afterFailedStart(state) : state);
+        if (!lost.aborted) await this.#handover.offer(state);
       }
     }
   }
 
-  /** Returns the state for the next run. */
-  #afterFailedStart(state: Value | undefined): Value | undefined {
-    if (state === undefined) return undefined;
-    const digest = digestBytes(state.bytes, 0);
-    const former = this.#status.failedState;
-    const starts = former?.digest === digest ? former.starts + 1 : 1;
-    this.#updateStatus({ failedState: { digest, starts } });
-    if (starts < MAX_STARTS_WITH_STATE) return state;
-    this.#context.log.warn({ singleton: this.#name }, STATE_DROPPED);
-    return undefined;
+  #countFailedStart(state: Value | undefined, wasWithheld: boolean): void {
+    if (state === undefined) return;
+    const failedState = afterFailedStart(this.#status.failedState, state, wasWithheld);
+    this.#skipsBackoff = failedState.isSuspect;
+    this.#updateStatus({ failedState });
   }
 
   #updateStatus(change: Partial<CandidateStatus>): void {

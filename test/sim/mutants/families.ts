@@ -9,7 +9,7 @@ export const FAMILIES: readonly Mutant[] = [
     edits: [
       {
         file: "src/features/singleton/singleton.ts",
-        find: "if (!lost.aborted) await this.#handover.offer(started ? this.#afterFailedStart(state) : state);",
+        find: "if (!lost.aborted) await this.#handover.offer(state);",
         replace: "",
       },
     ],

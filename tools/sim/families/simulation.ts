@@ -22,8 +22,8 @@ export const NODE_COUNT = 3;
 export const REBALANCE_AFTER_MS = 4_000;
 /** The default deadline of `drain()` and `leave()`, less the part that a node keeps for its own end. */
 const HANDOVER_DEADLINE_MS = 29_000;
-/** A state that has failed this many starts is dropped. */
-const MAX_STARTS_WITH_STATE = 7;
+/** A start may lack a state that has failed this many starts. If it fails too, the next one gets that state again. */
+const STARTS_BEFORE_SUSPICION = 7;
 export const ALL_KEYS = Array.from({ length: MAX_KEYS }, (_, index) => `k${index}`);
 
 /** What the user's `keys` function does. Each change makes a new object. */
@@ -225,11 +225,13 @@ export class FamilySimulation extends DurableObjectSimulation {
       singletonMs > 0 && Math.round((predecessor.startedAtMs ?? run.beganAtMs) - beganAtMs) >= singletonMs;
     // A run whose `start` has failed passes on the state that it got. A `stop` that throws gives no state.
     const hasNotRun = hasFailedInStart || hasTimedOut || phase === "startThrew";
-    const isDropped = (this.#startsWithState.get(key)?.starts ?? 0) >= MAX_STARTS_WITH_STATE;
+    const latest = this.#startsWithState.get(key);
+    const isSuspect = latest !== undefined && latest.starts >= STARTS_BEFORE_SUSPICION;
     const states = [
       ...(phase === "stopped" ? [id] : []),
       ...(hasNotRun || phase === "stopThrew" ? [predecessor.handed] : []),
-      ...(isOverdue || isDropped || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
+      ...(isSuspect && predecessor.handed === undefined ? [latest.handed] : []),
+      ...(isOverdue || isSuspect || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
     ];
     if (states.length === 0) report(INVARIANT_ONE_HOLDER, predecessor);
     if (!states.includes(handed)) report(INVARIANT_JOBS_ARE_HANDED_OVER, predecessor);

@@ -194,6 +194,48 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
     ),
   );
 
+  describe.each<[string, Start]>([
+    ["throws", refuse],
+    ["calls fail()", ({ fail }) => fail("down")],
+    [
+      "calls fail(), and returns what it got",
+      ({ fail, handed = "initial" }) => {
+        fail("down");
+        return () => handed;
+      },
+    ],
+  ])("in an outage in which start %s", (_how, inOutage) =>
+    test.each([
+      [1, false],
+      [3, false],
+      [2, true],
+    ])("the handed state is kept, and the job backs off (nodes: %i, strict: %s)", (count, strict) =>
+      run(
+        async (sim, nodes, warnings) => {
+          const failed: unknown[] = [];
+          const roles: SingletonRole<string>[] = [];
+          let isUp = true;
+          const start: Start = (role) => {
+            (isUp ? roles : failed).push(isUp ? role : role.handed);
+            return isUp ? () => "old" : inOutage(role);
+          };
+          for (const node of nodes) open(node, start, { strict });
+          await sim.eventually(() => roles.length === 1);
+          isUp = false;
+          roles[0]?.fail("down");
+          await sim.sleep(200_000);
+          isUp = true;
+          await sim.sleep(65_000);
+          expect(roles.map(({ handed }) => handed)).toEqual([undefined, "old"]);
+          expect(failed).toContain(undefined);
+          expect(failed.length).toBeLessThan(20 * count);
+          expect(warnings.filter((text) => text.includes("gets no handed state"))).toEqual([]);
+        },
+        { nodes: count },
+      ),
+    ),
+  );
+
   test.each([
     [100, 0, "open open close close open"],
     [100, 3_000, "open close open close open"],

@@ -237,6 +237,8 @@ export class Candidate<T> implements Singleton {
       // `fail` has logged its error, and a `start` that rejects afterwards only reports the abort.
       if (failure === undefined || (role?.hasStop === true && error !== failure.error))
         this.#owner.log.warn({ singleton: this.#name, error }, FAILED_WARNING, undefined, this.#name);
+      const { family = "" } = this.#status;
+      this.#context.restarts.set(family, (this.#context.restarts.get(family) ?? 0) + 1);
       if (!this.#skipsBackoff) await this.#backOff(failure?.error ?? error);
     }
   }
@@ -244,8 +246,6 @@ export class Candidate<T> implements Singleton {
   async #backOff(error: unknown): Promise<void> {
     const { clock } = this.#core;
     const { signal } = this.#leaving;
-    const { family = "" } = this.#status;
-    this.#context.restarts.set(family, (this.#context.restarts.get(family) ?? 0) + 1);
     this.#failures += 1;
     this.#updateStatus({
       failed: messageOf(error).slice(0, MAX_ERROR_CHARS).toWellFormed(),

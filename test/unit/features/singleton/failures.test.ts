@@ -7,6 +7,7 @@ import {
   type SingletonRole,
   type Started,
 } from "../../../../src/index.ts";
+import { jobStatsOf } from "../../../../src/kernel/telemetry/job-stats.ts";
 import { type SimulateOptions, type Simulation, simulate } from "../../../../src/testing.ts";
 
 type Start = (role: SingletonRole<string>) => Started<string>;
@@ -194,6 +195,18 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
     ),
   );
 
+  test("each failed start counts as a restart, also before a start without the state", () =>
+    run(async (sim, [node]) => {
+      let starts = 0;
+      const start: Start = ({ fail, handed }) => {
+        if (++starts === 1) fail("closed");
+        return handed === undefined ? () => "old" : refuse();
+      };
+      open(node, start, {});
+      await sim.sleep(200_000);
+      expect([...jobStatsOf(node).values()].map(({ restarts }) => restarts)).toEqual([starts - 1]);
+    }));
+
   describe.each<[string, Start]>([
     ["throws", refuse],
     ["calls fail()", ({ fail }) => fail("down")],
@@ -228,6 +241,7 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
           await sim.sleep(65_000);
           expect(roles.map(({ handed }) => handed)).toEqual([undefined, "old"]);
           expect(failed).toContain(undefined);
+          expect(failed.filter((state) => state === undefined).length).toBeLessThanOrEqual(failed.length / 8);
           expect(failed.length).toBeLessThan(20 * count);
           expect(warnings.filter((text) => text.includes("gets no handed state"))).toEqual([]);
         },

@@ -57,7 +57,9 @@ export class Worker implements AsyncDisposable {
     this.ended = new Promise((resolve) => {
       child.once("exit", (code, signal) => {
         for (const id of [...this.#pending.keys()])
-          this.#settle(id)?.reject(new Error(`worker ${name} has ended: ${this.#stderr}`));
+          this.#settle(id)?.reject(
+            new Error(`worker ${name} has ended with ${signal ?? code}: ${this.#stderr}`),
+          );
         resolve({ code, signal });
       });
     });

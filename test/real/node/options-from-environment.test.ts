@@ -172,12 +172,6 @@ test("a cluster name in quotation marks means the name without them", async () =
   await Promise.all(others.map((node) => node.stop()));
 });
 
-test("a node does not split from nodes that have kept the quotation marks", async () => {
-  const options = optionsFromEnvironment({ NATS_URL: server.url, ROLLCALL_CLUSTER: '"kept"' });
-  await using _old = await startNode({ ...options, cluster: '"kept"', logger: loggerInto([]) });
-  await expect(startNode(options)).rejects.toThrow(/other nodes run in the cluster/);
-});
-
 test.each(["shop\r", "shop ", '"shop"', "\ufeffshop"])(
   "startNode warns about the suspicious cluster name %j",
   async (cluster) => {

@@ -14,9 +14,9 @@ export const LINK_REPAIR: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/assemble-node.ts",
-        find: "machine.versionOf(node) >= REPAIR_VERSION",
-        replace: "false",
+        file: "src/wire/frame-link.ts",
+        find: "this.kept = appended(this.kept, frame);",
+        replace: "",
       },
     ],
     detectedBy: [INVARIANT_NOTHING_IS_LOST],
@@ -64,7 +64,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
   {
     name: "link repair: a node is not told that its peer had declared it down",
     tier: "shell",
-    edits: [{ file: GAPS, find: "if (outbox.flow.hasLink(node))", replace: "if (false)" }],
+    edits: [{ file: GAPS, find: "outbox.sendTo(node, USER, WAS_DOWN)", replace: "undefined" }],
     detectedBy: [INVARIANT_GAP_IS_REPORTED],
     seeds: 300,
   },

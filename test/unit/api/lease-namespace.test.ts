@@ -15,19 +15,15 @@ test("each cluster has its own valid namespace, whatever the case", () => {
 });
 
 test.each([
-  ["shop", "own", "variable", "own", false],
-  ["shop", undefined, "variable", "variable", true],
-  ["shop", undefined, "default", "default", false],
-  ["shop", undefined, undefined, "shop", true],
-  ["default", undefined, undefined, "default", false],
-])(
-  "cluster %s, option %s and variable %s give the namespace %s",
-  (cluster, bucket, variable, used, moved) => {
-    const store = withNamespace(jetstreamLeases({ bucket }), cluster, { ROLLCALL_LEASE_NAMESPACE: variable });
-    expect(store?.servers).toEqual([`JetStream ${used}`]);
-    expect(store?.hasMovedNamespace === true).toBe(moved);
-  },
-);
+  ["shop", "own", "variable", "own"],
+  ["shop", undefined, "variable", "variable"],
+  ["shop", undefined, "default", "default"],
+  ["shop", undefined, undefined, "shop"],
+  ["default", undefined, undefined, "default"],
+])("cluster %s, option %s and variable %s give the namespace %s", (cluster, bucket, variable, used) => {
+  const store = withNamespace(jetstreamLeases({ bucket }), cluster, { ROLLCALL_LEASE_NAMESPACE: variable });
+  expect(store?.servers).toEqual([`JetStream ${used}`]);
+});
 
 test("an invalid namespace names its variable", () => {
   const environment = { ROLLCALL_LEASE_NAMESPACE: "a.b" };

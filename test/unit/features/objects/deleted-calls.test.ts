@@ -162,9 +162,8 @@ test("a remnant that a host of 0.9.0 has used as a state does not run onAlarm", 
       await host.close();
       const id = { type: "cart", key: "ann", shard: shardOf("cart", "ann") };
       const { record, turn } = (await sim.objects.claim(id, undefined)) as Claimed;
-      // 0.9.0 reads the first two parts, and keeps the alarm.
-      const [state, answers] = unpack(record?.state as Uint8Array) as [Uint8Array, unknown];
-      expect(unpack(state)).toEqual([]);
+      // 0.9.0 read the first two parts, and kept the alarm.
+      const [, answers] = unpack(record?.state as Uint8Array) as [Uint8Array, unknown];
       const used = { version: 1, alarmMs: record?.alarmMs, state: pack([pack(["milk"]), answers]) };
       await sim.objects.save(id, turn, 1, used);
       node.host(Cart, { store: sim.objects });

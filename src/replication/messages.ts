@@ -50,7 +50,7 @@ export function replicationMessages<Op>(operation: Field<Op>) {
       20,
       { scope: text, first: nat, answer: flag, operations: list(operation, OPERATIONS_PER_MESSAGE) },
     ],
-    /** Nodes of 0.9.0 ignore `only`, and send all entries. */
+    /** Asks for the operations after a position, or for a snapshot. `only` limits that to some names and groups. */
     need: [
       21,
       { scope: text, after: nat, snapshot: flag, only: trailing(tuple({ names: keys, groups: keys })) },

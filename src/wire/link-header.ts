@@ -3,7 +3,7 @@ import type { NodeId } from "../kernel/ids.ts";
 
 // A link header is alone in the last segment of its frame. Every frame of a call has one, so it is written and read in place:
 //
-//    0  0x92, 112, 0xc6, u32     MessagePack for a flow message with one byte array, which 0.9.0 skips as unknown
+//    0  0x92, 112, 0xc6, u32     MessagePack for a flow message with one byte array
 //    7  u48, u48                 `after` and `has`
 //   19  u48, u48, u48            `tag`, `after` and `has`, for each listed receiver
 

@@ -37,7 +37,7 @@ const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
 /** States may take this share of `limits.outboundBytes`. Further ones wait, because a reply that does not fit is lost. */
 const SENDING = { shareOfOutbox: 1 / 2, pollMs: 50 } as const;
 
-/** The request for a state. Nodes up to 0.9.0 send another, and cannot fetch pieces. */
+/** The request for a state. Without this text, a node of 0.10.0 would not send a large one in pieces. */
 const TAKE = "take in pieces";
 
 type StateReply = { readonly state?: unknown; readonly large?: LargeState } | undefined;
@@ -92,7 +92,7 @@ export class JobHandover {
   readonly give = (request: unknown, context: ProcessContext): unknown => {
     const { clock, counts, limits, self } = this.#core;
     const bytes = this.#offer?.state.bytes;
-    if (request === TAKE && bytes !== undefined && bytes.length > pieceBytesOf(this.#core)) {
+    if (bytes !== undefined && bytes.length > pieceBytesOf(this.#core)) {
       const { large, process } = serveLargeState(this.#core, bytes, callerOf(context)?.node ?? self);
       this.#stateSent = process.exited;
       this.pop();

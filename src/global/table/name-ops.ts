@@ -176,7 +176,7 @@ export const nameOperations = {
       ended,
       /** For a tombstone, the serial of the process that held the name, to notify holders it took the name from. 0 if not needed. */
       was: nat,
-      /** Nodes of 0.9.0 neither write nor read it. So it must not affect which holder a table shows. */
+      /** It must not affect which holder a table shows, or the table would differ from those of 0.10.0. */
       takeover: trailing(recordedTakeover),
     },
   ],

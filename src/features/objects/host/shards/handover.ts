@@ -197,7 +197,7 @@ export class Handover {
     this.#retained.set(shard, [...retained, { records, endTransit: membership.announceTransit(shard) }]);
   }
 
-  /** Only a state that does not fit in a message travels in pieces, because a host of 0.9.0 cannot fetch them. */
+  /** A state that does not fit in a message travels in pieces, which the receiver fetches. */
   async #call(to: Pid, shard: number, records: HandoverRecords, timeoutMs: number): Promise<void> {
     const { cluster } = this.#options;
     try {

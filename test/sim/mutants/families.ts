@@ -16,4 +16,17 @@ export const FAMILIES: readonly Mutant[] = [
     detectedBy: [INVARIANT_JOBS_ARE_HANDED_OVER],
     seeds: 60,
   },
+  {
+    name: "families: a job that keeps failing starts without its state",
+    tier: "families",
+    edits: [
+      {
+        file: "src/features/singleton/singleton.ts",
+        find: "handed: state?.mutableCopy() as T | undefined,",
+        replace: "handed: this.#failures > 2 ? undefined : (state?.mutableCopy() as T | undefined),",
+      },
+    ],
+    detectedBy: [INVARIANT_JOBS_ARE_HANDED_OVER],
+    seeds: 60,
+  },
 ];

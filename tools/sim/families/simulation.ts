@@ -22,8 +22,6 @@ export const NODE_COUNT = 3;
 export const REBALANCE_AFTER_MS = 4_000;
 /** The default deadline of `drain()` and `leave()`, less the part that a node keeps for its own end. */
 const HANDOVER_DEADLINE_MS = 29_000;
-/** A start may lack a state that has failed this many starts. If it fails too, the next one gets that state again. */
-const STARTS_BEFORE_SUSPICION = 7;
 export const ALL_KEYS = Array.from({ length: MAX_KEYS }, (_, index) => `k${index}`);
 
 /** What the user's `keys` function does. Each change makes a new object. */
@@ -51,8 +49,6 @@ export class FamilySimulation extends DurableObjectSimulation {
   readonly #lastNodes = new Map<string, NodeInstance>();
   /** Runs whose node had to leave before it could pass their state on. */
   readonly #overdue = new Set<JobRun>();
-  /** The state of each key's latest starts, and how many in a row got it. */
-  readonly #startsWithState = new Map<string, { readonly handed: number; readonly starts: number }>();
   #nextNodeIndex = 0;
 
   constructor(plan: FamilyTestPlan, tracer: TraceLineListener | undefined) {
@@ -168,13 +164,6 @@ export class FamilySimulation extends DurableObjectSimulation {
 
   async #startJob(member: NodeInstance, role: KeyedRole<number>) {
     this.#lastNodes.set(role.key, member);
-    const { handed } = role;
-    const former = this.#startsWithState.get(role.key);
-    if (handed !== undefined)
-      this.#startsWithState.set(role.key, {
-        handed,
-        starts: former?.handed === handed ? former.starts + 1 : 1,
-      });
     if (this.broken.has(member.name) || this.broken.has(role.key)) {
       this.coveragePoints.add("a start fails");
       this.recordEvent(member.name, `cannot start ${role.key}`);
@@ -225,13 +214,10 @@ export class FamilySimulation extends DurableObjectSimulation {
       singletonMs > 0 && Math.round((predecessor.startedAtMs ?? run.beganAtMs) - beganAtMs) >= singletonMs;
     // A run whose `start` has failed passes on the state that it got. A `stop` that throws gives no state.
     const hasNotRun = hasFailedInStart || hasTimedOut || phase === "startThrew";
-    const latest = this.#startsWithState.get(key);
-    const isSuspect = latest !== undefined && latest.starts >= STARTS_BEFORE_SUSPICION;
     const states = [
       ...(phase === "stopped" ? [id] : []),
       ...(hasNotRun || phase === "stopThrew" ? [predecessor.handed] : []),
-      ...(isSuspect && predecessor.handed === undefined ? [latest.handed] : []),
-      ...(isOverdue || isSuspect || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
+      ...(isOverdue || (phase === "stopThrew" && !hasNotRun) ? [undefined] : []),
     ];
     if (states.length === 0) report(INVARIANT_ONE_HOLDER, predecessor);
     if (!states.includes(handed)) report(INVARIANT_JOBS_ARE_HANDED_OVER, predecessor);

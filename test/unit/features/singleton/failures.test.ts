@@ -165,7 +165,7 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       expect(handed).toEqual([undefined, "first", "first"]);
     }));
 
-  test.each<[string, Start]>([
+  describe.each<[string, Start]>([
     ["throws", refuse],
     ["calls fail()", ({ fail }) => fail("expired")],
     [
@@ -176,26 +176,51 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       },
     ],
     ["hangs after fail()", ({ fail }) => new Promise(() => fail("expired"))],
-  ])("a handed state is dropped if start always %s", (_how, withState) =>
-    run(
-      async (sim, nodes, warnings) => {
-        const handed: unknown[] = [];
-        const start: Start = (role) => {
-          if (handed.push(role.handed) > 1) return role.handed === undefined ? undefined : withState(role);
-          role.fail("closed");
-          return () => "old";
-        };
-        for (const node of nodes) open(node, start, {});
-        await sim.sleep(300_000);
-        expect([[...new Set(handed.slice(1, -1))], handed.at(-1)]).toEqual([["old"], undefined]);
-        expect(handed.length).toBeGreaterThan(7);
-        expect(warnings.filter((text) => text.includes("gets no handed state"))).toHaveLength(1);
-      },
-      { nodes: 2 },
+  ])("if start %s whenever it gets a state", (_how, withState) =>
+    test.each([
+      [1, false],
+      [2, false],
+      [2, true],
+    ])("the job stays down until the advised deploy (nodes: %i, strict: %s)", (count, strict) =>
+      run(
+        async (sim, nodes, warnings) => {
+          const options = { strict, abandonStartMs: 10_000 };
+          const handed: unknown[] = [];
+          const start: Start = (role) => {
+            if (handed.push(role.handed) > 1) return role.handed === undefined ? undefined : withState(role);
+            role.fail("closed");
+            return () => "old";
+          };
+          for (const node of nodes) open(node, start, options);
+          await sim.sleep(300_000);
+          expect([...new Set(handed.slice(1))]).toEqual(["old"]);
+          expect(handed.length).toBeGreaterThan(8);
+          const failures = warnings.filter((text) => /could not start|has called fail/.test(text));
+          const hasAdvice = failures.map((text) =>
+            text.includes("deploy a start that converts or ignores it"),
+          );
+          expect([hasAdvice[0], ...new Set(hasAdvice.slice(1))]).toEqual([false, true]);
+
+          const converted: unknown[] = [];
+          const convert: Start = (role) => {
+            converted.push(role.handed);
+            return () => "new";
+          };
+          for (const old of nodes) {
+            open(await sim.start(`new-${old.name}`), convert, options);
+            await sim.settle();
+            await old.drain();
+          }
+          await sim.sleep(65_000);
+          expect(converted[0]).toBe("old");
+          expect(converted.slice(1).filter((state) => state !== "new")).toEqual([]);
+        },
+        { nodes: count },
+      ),
     ),
   );
 
-  test("each failed start counts as a restart, also before a start without the state", () =>
+  test("each failed start counts as a restart", () =>
     run(async (sim, [node]) => {
       let starts = 0;
       const start: Start = ({ fail, handed }) => {
@@ -204,7 +229,7 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       };
       open(node, start, {});
       await sim.sleep(200_000);
-      expect([...jobStatsOf(node).values()].map(({ restarts }) => restarts)).toEqual([starts - 1]);
+      expect([...jobStatsOf(node).values()].map(({ restarts }) => restarts)).toEqual([starts]);
     }));
 
   describe.each<[string, Start]>([
@@ -224,7 +249,7 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       [2, true],
     ])("the handed state is kept, and the job backs off (nodes: %i, strict: %s)", (count, strict) =>
       run(
-        async (sim, nodes, warnings) => {
+        async (sim, nodes) => {
           const failed: unknown[] = [];
           const roles: SingletonRole<string>[] = [];
           let isUp = true;
@@ -240,10 +265,8 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
           isUp = true;
           await sim.sleep(65_000);
           expect(roles.map(({ handed }) => handed)).toEqual([undefined, "old"]);
-          expect(failed).toContain(undefined);
-          expect(failed.filter((state) => state === undefined).length).toBeLessThanOrEqual(failed.length / 8);
+          expect([...new Set(failed)]).toEqual(["old"]);
           expect(failed.length).toBeLessThan(20 * count);
-          expect(warnings.filter((text) => text.includes("gets no handed state"))).toEqual([]);
         },
         { nodes: count },
       ),

@@ -141,6 +141,12 @@ export interface ChannelsOptions<U> {
    * `expiresMs` instead. If a renewal changes the user, those channels restart whose handlers have taken `signal` or still `push`
    * for the former user. The fields `expiresMs`, `iat`, `exp`, `nbf` and `jti` do not count as a change. A change in
    * place counts, up to four levels deep in plain objects, arrays, sets and maps.
+   *
+   * It also runs again for each connection when the server may have missed a `disconnect`, at most 400 times a second. If the user
+   * has changed, `join` runs again. If it refuses, or returns another `id`, Rollcall's client has 5 s to send a new token, and other
+   * clients are disconnected. A guest stays despite a new `id`, if it has no token or `params`, and `connect` reads none of its
+   * headers. If it throws, the client stays, and the check is repeated. After ten minutes, an error counts as a refusal if other
+   * clients pass.
    */
   connect(
     request: ConnectRequest & {

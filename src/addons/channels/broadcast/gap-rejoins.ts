@@ -1,5 +1,5 @@
 import type { ClusterNode, NodeEvent } from "../../../index.ts";
-import { asInternal } from "../../../kernel/internal-symbols.ts";
+import { asInternal, onReconnects } from "../../../kernel/internal-symbols.ts";
 import { pause } from "../../../kernel/time/clock.ts";
 import type { Clients } from "../client-admission.ts";
 import { systemClock } from "../clock-and-random.ts";
@@ -13,18 +13,18 @@ const BATCH = { channels: 100, everyMs: 50 } as const;
 
 /**
  * Has all clients join their topics again after this node may have missed messages. A page then reloads its data or recovers from
- * the history, and `join` refuses a user whose removal was missed.
+ * the history. `join` refuses a user whose removal was missed, and `connect` one whose `disconnect` was.
  *
  * @throws LimitExceededError over `limits.watches`
  */
 export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: AbortSignal): void {
   const untilConnected = () => node.flushed(asInternal({ signal, timeoutMs: Number.POSITIVE_INFINITY }));
-  let isDue = false;
+  const due = { logins: false, joins: false };
   let isRunning = false;
 
   async function follow(events: AsyncIterable<NodeEvent>): Promise<void> {
     for await (const { kind } of events) {
-      if (kind === "gap" || kind === "resync") rejoinAll().catch(() => undefined);
+      if (kind === "gap" || kind === "resync") repair(true).catch(() => undefined);
       else if (kind === "down") rejoinIfCutOff().catch(() => undefined);
     }
   }
@@ -33,20 +33,23 @@ export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: Abo
   async function rejoinIfCutOff(): Promise<void> {
     const { reconnects } = node.stats();
     await untilConnected();
-    if (node.stats().reconnects > reconnects) await rejoinAll();
+    if (node.stats().reconnects > reconnects) await repair(true);
   }
 
-  async function rejoinAll(): Promise<void> {
-    isDue = true;
+  async function repair(rejoins: boolean): Promise<void> {
+    due.logins = true;
+    due.joins ||= rejoins;
     if (isRunning) return;
     isRunning = true;
-    while (isDue && !signal.aborted) {
+    while (due.logins && !signal.aborted) {
       // A page that reloads while broadcasts still skip this node would have to do so again.
       await untilConnected();
       await node.settled({ signal, timeoutMs: SETTLE_MS }).catch(() => undefined);
       await pause(systemClock(), GATHER_MS, signal);
-      isDue = false;
-      const joined = clients.connections.flatMap(({ channels }) =>
+      const connections = due.joins ? clients.connections : [];
+      due.logins = due.joins = false;
+      clients.recheckLogins();
+      const joined = connections.flatMap(({ channels }) =>
         [...channels.values()].filter(({ isJoined }) => isJoined),
       );
       while (joined.length > 0 && !signal.aborted) {
@@ -57,6 +60,8 @@ export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: Abo
     isRunning = false;
   }
 
+  // A script can start, call `disconnect` and end while this node is off the bus. It then causes no event at all.
+  onReconnects(node, signal, () => void repair(false).catch(() => undefined));
   // This and the waits above fail only when the node or the server has stopped.
   follow(node.watchNodes(asInternal({ signal }))).catch(() => undefined);
 }

@@ -47,6 +47,10 @@ export class HandlerStreams {
   }
 }
 
+export function isSameUser(a: User, b: User): boolean {
+  return isDeepStrictEqual(snapshotOf(a), snapshotOf(b));
+}
+
 /** A program that keeps its users in memory may change their roles in place, which only a copy can show. */
 function snapshotOf(user: User): unknown {
   return copyOf({ ...user, ...TOKEN_FIELDS }, MAX_COPY_DEPTH);

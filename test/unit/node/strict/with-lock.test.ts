@@ -187,3 +187,32 @@ test("K8: a held lock keeps the node's singletons running in a drain with accept
     await Promise.all([a.drain({ acceptMs: 0 }), locked]);
     expect(events).toEqual(["locked", "work done", "job stopped"]);
   }));
+
+function* rows() {
+  yield never();
+}
+
+async function* pages() {
+  yield never();
+}
+
+test.each<[string, () => unknown]>([
+  ["is a generator", rows],
+  ["is an async generator", pages],
+  ["returns a generator", () => pages()],
+  ["resolves with a generator", async () => rows()],
+])("a callback that %s is refused, and frees the lock", (_, callback) =>
+  run(async (_, a, b) => {
+    const refusal = { code: "INVALID_ARGUMENT", message: expect.stringContaining("returned a generator") };
+    for (const options of [{}, { ifAvailable: true }, { permits: 2 }, { permits: 2, take: "all" } as const])
+      await expect(a.strictNames.withLock("x", callback, options)).rejects.toMatchObject(refusal);
+    await expect(a.strictNames.withLock(["x", "y"], callback)).rejects.toMatchObject(refusal);
+    expect(await b.strictNames.withLock("x", () => "free", { permits: 2, take: "all" })).toBe("free");
+    expect(await b.strictNames.lookup("y")).toBeUndefined();
+  }),
+);
+
+test("a callback may return an iterator over finished work", () =>
+  run(async (_, a) => {
+    expect([...(await a.strictNames.withLock("x", () => [1, 2].values()))]).toEqual([1, 2]);
+  }));

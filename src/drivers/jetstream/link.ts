@@ -24,10 +24,11 @@ import { LogLossTracker } from "./log-loss-tracker.ts";
 import { type LogMessage, LogReader } from "./log-reader.ts";
 import { LogResetTracker } from "./log-reset-tracker.ts";
 import { LogWarnings } from "./log-warnings.ts";
+import { NewLogGuard } from "./new-log-guard.ts";
 import type { JetstreamLeasesSettings } from "./options.ts";
 import { RequestOutcomes } from "./outcomes.ts";
 import { RefusalBackoff } from "./refusal-backoff.ts";
-import { LeaseReplica } from "./replica.ts";
+import { guardedReply, LeaseReplica } from "./replica.ts";
 import { RestartGuard } from "./restart-guard.ts";
 import { ServerFinder } from "./server-finder.ts";
 import { StaleReplyFilter } from "./stale-reply-filter.ts";
@@ -39,6 +40,9 @@ const LAYOUT = 3;
 
 /** The stream counts as a single lease server, however many NATS servers replicate it. */
 const SERVER_INDEX = 0;
+
+/** The id of a guard period that is not part of the log. Nodes compare ids only to set a token floor, which it never needs. */
+const LOCAL_GUARD = "local";
 
 /** The state of one connection to NATS. Not a lease session. */
 interface ConnectionState {
@@ -80,6 +84,7 @@ export class JetstreamLink implements LeaseLinks {
   #isTrusted = true;
   readonly #resets = new LogResetTracker();
   readonly #restarts: RestartGuard;
+  readonly #newLog: NewLogGuard;
   #dialing: Promise<void>;
   readonly #redial: ReconnectBackoff;
   #cancelCheck: Cancel = () => undefined;
@@ -103,7 +108,9 @@ export class JetstreamLink implements LeaseLinks {
     );
     this.#servers = new ServerFinder(nats, clock, random);
     this.#losses = new LogLossTracker(random, ttlMs / LOSS_REPORTS_PER_TTL);
-    this.#restarts = new RestartGuard(leaseTimes(lease).guardMs, () => monotonicNow(clock));
+    const { guardMs } = leaseTimes(lease);
+    this.#restarts = new RestartGuard(guardMs, () => monotonicNow(clock));
+    this.#newLog = new NewLogGuard(guardMs, () => monotonicNow(clock));
     this.#replica = this.#makeReplica();
     this.#dialing = this.#dial();
     this.#checkTimeouts();
@@ -114,11 +121,23 @@ export class JetstreamLink implements LeaseLinks {
     const session = this.#session;
     if (server !== SERVER_INDEX || session?.isOpen !== true) return;
     if (request.kind === "open") this.#resets.opened(request.session);
-    const refusal = this.#restarts.refusalOf(request);
+    const waitMs = request.kind === "acquire" || request.kind === "read" ? this.#guardLeftMs : 0;
     if ("session" in request && this.#resets.hasEnded(request.session))
       this.#replyNoSession(session, id, request);
-    else if (refusal !== undefined) this.#node.clock.endOfTurn(this.#replyLater(session, id, refusal));
+    else if (waitMs > 0)
+      this.#node.clock.endOfTurn(this.#replyLater(session, id, guardedReply(LOCAL_GUARD, waitMs, 0)));
     else this.#publish(session, id, request);
+  }
+
+  /** How much longer this node must withhold its grants and lookups, because the server may have forgotten leases. */
+  get #guardLeftMs(): number {
+    return Math.max(this.#restarts.waitMs, this.#newLog.waitMs);
+  }
+
+  /** Adds the rest of that time to the reply to a renewal. */
+  #withGuard(reply: LeaseReply): LeaseReply {
+    const waitMs = reply.kind === "kept" ? this.#guardLeftMs : 0;
+    return reply.kind === "kept" && waitMs > 0 ? { ...reply, waitMs } : reply;
   }
 
   /** Replies `noSession`, asynchronously because the caller is still sending. */
@@ -272,6 +291,7 @@ export class JetstreamLink implements LeaseLinks {
     this.#replica = this.#makeReplica();
     this.#reader = new LogReader(this.#replica, Math.max(1, first), this.#settings.lease.ttlMs);
     this.#reader.onEntry = ({ stamp }, writtenMs) => this.#restarts.read(stamp, writtenMs);
+    this.#newLog.beginReading(first);
     return Math.max(1, first);
   }
 
@@ -310,6 +330,7 @@ export class JetstreamLink implements LeaseLinks {
         return;
       }
     }
+    this.#newLog.read(message);
     const result = reader.take(message);
     if (result.kind === "gap") {
       if (reader.hasFullState) this.#warnings.onTruncated(reader.maxRetainedBytes);
@@ -341,7 +362,7 @@ export class JetstreamLink implements LeaseLinks {
     const isLate = session.staleReplies.isLate(number, session.connection?.replyTimeMs ?? 0);
     if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
     if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
-    else this.#handlers.onReply(id, isLate ? TOO_LATE : this.#restarts.amend(reply));
+    else this.#handlers.onReply(id, isLate ? TOO_LATE : this.#withGuard(reply));
   }
 
   /** Reports a reconnect, so that the caller renews its lease session immediately and learns that it has ended. */

@@ -55,7 +55,7 @@ export function guardedReply(guard: string, waitMs: number, ageMs: number): Leas
  * Applies the rules of `LeaseStore` to a log. Every node has a replica and feeds it the same entries in the same order, so all
  * have the same state at the same position: a reply depends only on the preceding entries. This node's clock never affects the
  * state directly. It only appears in replies (`serverMs`, and `leftMs`, although another node may expire the session earlier) and
- * triggers new entries (`expire`, `endGuard`). A log needs no guard period at first use, or after a restart of several replicas.
+ * triggers new entries (`expire`, `endGuard`). A log needs no guard period after a restart of several replicas.
  *
  * A request takes effect when it is read back, so one that a leader accepted and then lost never happened. Reads are entries too, so
  * no reply is stale. docs/internals/adr/0003-leases-on-jetstream-are-a-log.md has the design.

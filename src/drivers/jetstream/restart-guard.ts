@@ -1,6 +1,4 @@
 import type { RunStamp } from "../../lease/codec/entry.ts";
-import type { LeaseReply, LeaseRequest } from "../../lease/requests.ts";
-import { guardedReply } from "./replica.ts";
 import type { StreamHost } from "./stream-host.ts";
 
 /**
@@ -30,7 +28,7 @@ export class RestartGuard {
   }
 
   get stamp(): RunStamp | undefined {
-    return this.#run === undefined ? undefined : { run: this.#run, waitMs: this.#waitMs };
+    return this.#run === undefined ? undefined : { run: this.#run, waitMs: this.waitMs };
   }
 
   /** Begins a guard if the server's run is new to this node. What the node then reads can only shorten it. */
@@ -59,19 +57,7 @@ export class RestartGuard {
     this.#wasUsed = true;
   }
 
-  /** @returns the reply to a request that must not be sent now */
-  refusalOf({ kind }: LeaseRequest): LeaseReply | undefined {
-    const waitMs = kind === "acquire" || kind === "read" ? this.#waitMs : 0;
-    return waitMs === 0 ? undefined : guardedReply(`${this.#run}`, waitMs, this.#guardMs - waitMs);
-  }
-
-  /** Adds the rest of the guard period to the reply to a renewal. */
-  amend(reply: LeaseReply): LeaseReply {
-    const waitMs = reply.kind === "kept" ? this.#waitMs : 0;
-    return reply.kind === "kept" && waitMs > 0 ? { ...reply, waitMs } : reply;
-  }
-
-  get #waitMs(): number {
+  get waitMs(): number {
     return Math.max(0, Math.ceil(this.#untilMs - this.#nowMs()));
   }
 

@@ -12,6 +12,7 @@ import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { openPastNewLog } from "../../../support/strict/new-log.ts";
 import { QuorumNode } from "../../../support/strict/quorum-node.ts";
 import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
@@ -35,10 +36,8 @@ function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
 }
 
 async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
-  const peer = ownPeer(options, name);
-  await peer.connected(0);
-  const made = new SessionClient(peer, 0);
-  expect(await made.open()).toMatchObject({ kind: "kept" });
+  const made = new SessionClient(ownPeer(options, name), 0);
+  await openPastNewLog(made);
   return made;
 }
 

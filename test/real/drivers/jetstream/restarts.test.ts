@@ -1,23 +1,37 @@
 import { cp, rm } from "node:fs/promises";
 import { connect, DiscardPolicy } from "nats";
 import { expect, test } from "vitest";
+import { natsBus, startNode } from "../../../../src/index.ts";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import { SessionClient, VALUE } from "../../../contract/lease/session-client.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
+import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { openPastNewLog } from "../../../support/strict/new-log.ts";
 
 const LONG_MS = 120_000;
 const SHORT_MS = 1_500;
 const own = ownedPerTest();
 
-async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
+function clientOf(options: JetstreamLeasesOptions, name: string): SessionClient {
   const peer = new LeasePeer(jetstreamLeases(options), name);
   own({ [Symbol.asyncDispose]: () => peer.close() });
-  const client = new SessionClient(peer, 0);
-  await peer.askWithRetry(0, { kind: "open", session: client.id, connection: client.connection });
+  return new SessionClient(peer, 0);
+}
+
+async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
+  const client = clientOf(options, name);
+  await client.peer.askWithRetry(0, { kind: "open", session: client.id, connection: client.connection });
+  return client;
+}
+
+/** The node that begins the log. */
+async function founder(options: JetstreamLeasesOptions): Promise<SessionClient> {
+  const client = clientOf(options, "holder");
+  await openPastNewLog(client);
   return client;
 }
 
@@ -34,7 +48,7 @@ async function adminOf({ url }: NatsServer) {
 async function usedServer(ttlMs: number) {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs };
-  return { server, options, holder: await member(options, "holder") };
+  return { server, options, holder: await founder(options) };
 }
 
 async function restart(server: NatsServer): Promise<void> {
@@ -59,6 +73,43 @@ test.concurrent("after a power failure, new nodes get nothing until earlier leas
     const reply = await client.ask("acquire", { items });
     expect(reply.kind === "guarded" && reply.waitMs).toBeGreaterThan(LONG_MS / 2);
   }
+});
+
+test.concurrent("after a restart without the volume, a starting node does not get a held name", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const proxy = own(await TcpProxy.start(server.port));
+  const holder = await founder({ servers: `nats://127.0.0.1:${proxy.port}`, ttlMs: LONG_MS });
+  await holder.take("x");
+  proxy.cut();
+  await server.kill();
+  await rm(`${server.directory}/jetstream`, { recursive: true });
+  await server.run();
+  const starter = await member({ servers: server.url, ttlMs: LONG_MS }, "starter");
+  const items = [{ name: "x", claim: 1, proposal: 1, value: VALUE, ticket: undefined }];
+  expect(await starter.ask("acquire", { items })).toMatchObject({ kind: "guarded" });
+  proxy.heal();
+  await eventually(async () => {
+    const reply = await starter.peer.askWithRetry(0, { kind: "read", names: ["x"] });
+    return reply.kind === "guarded" && reply.waitMs > LONG_MS / 2;
+  });
+});
+
+test.concurrent("the first requests on a new stream wait, without an error or a warning", async () => {
+  const servers = own(await NatsServer.start({ jetstream: true })).url;
+  const warnings: string[] = [];
+  const warn = (_: object, message: string): void => void warnings.push(message);
+  const logger = { debug() {}, info() {}, warn, error: warn };
+  const leases = jetstreamLeases({ servers });
+  await using node = await startNode({ cluster: "new", bus: natsBus({ servers }), leases, logger });
+  const { strictNames } = node;
+  const results = await Promise.all([
+    strictNames.lookup("a"),
+    strictNames.register("b", node.spawn()).then((lease) => lease.isHeld()),
+    strictNames.withLock("c", () => "ran", { ifAvailable: true }),
+    strictNames.withLock("d", () => "ran", { permits: 2 }),
+  ]);
+  expect(results).toEqual([undefined, true, "ran", "ran"]);
+  expect(warnings).not.toContain("Strict names are not available yet.");
 });
 
 test.concurrent("a restart that adds a leaf connection and loses nothing ends no lease", async () => {
@@ -93,7 +144,7 @@ test.concurrent("a node notices that another server of the cluster, which has th
   const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
   const optionsOf = (list: readonly NatsServer[]) =>
     ({ servers: list.map(({ url }) => url), replicas: 1, ttlMs: LONG_MS }) as const;
-  await (await member(optionsOf(servers), "holder")).peer.close();
+  await (await founder(optionsOf(servers))).peer.close();
   const { streams } = await (await adminOf(servers[0] as NatsServer)).jetstreamManager();
   const { cluster } = await streams.info("rollcall-lease-default");
   const host = servers[Number(cluster?.leader?.slice(1))] as NatsServer;
@@ -114,6 +165,7 @@ test.concurrent("the stream and the permissions of 0.9.0 cause no wait, and a re
   await (await admin.jetstreamManager()).streams.add({ ...stream, discard: DiscardPolicy.New });
   await admin.close();
   const options = { servers: server.url, user: "u", pass: "p", ttlMs: LONG_MS };
+  await (await founder(options)).peer.close();
   for (const name of ["first", "second"]) {
     const client = await member(options, name);
     expect(await isGuarded(client)).toBe(false);

@@ -10,6 +10,7 @@ import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { openPastNewLog } from "../../../support/strict/new-log.ts";
 
 const NOT_ONE_CLUSTER = "are not one cluster";
 const own = ownedPerTest();
@@ -25,9 +26,7 @@ function ownPeer(options: JetstreamLeasesOptions): LeasePeer {
 
 async function expectUsable(options: JetstreamLeasesOptions): Promise<void> {
   const peer = ownPeer(options);
-  await peer.connected(0);
-  const client = new SessionClient(peer, 0);
-  expect(await client.open()).not.toHaveProperty("waitMs");
+  await openPastNewLog(new SessionClient(peer, 0));
   expect(peer.warnings.join()).not.toContain(NOT_ONE_CLUSTER);
   await peer.close();
 }

@@ -8,6 +8,7 @@ import { freePort } from "../../../support/network/free-port.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { openPastNewLog } from "../../../support/strict/new-log.ts";
 
 const STREAM = "rollcall-lease-default";
 const own = ownedPerTest();
@@ -19,10 +20,8 @@ function ownPeer({ url }: NatsServer, name: string): LeasePeer {
 }
 
 async function member(server: NatsServer, name: string): Promise<SessionClient> {
-  const peer = ownPeer(server, name);
-  await peer.connected(0);
-  const client = new SessionClient(peer, 0);
-  expect(await client.open()).toMatchObject({ kind: "kept" });
+  const client = new SessionClient(ownPeer(server, name), 0);
+  await openPastNewLog(client);
   return client;
 }
 

@@ -7,6 +7,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
 import { LeasePeer } from "../../../support/strict/lease-peer.ts";
+import { openPastNewLog } from "../../../support/strict/new-log.ts";
 import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 const STREAM = "rollcall-lease-default";
@@ -22,10 +23,8 @@ function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
 }
 
 async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
-  const peer = ownPeer(options, name);
-  await peer.connected(0);
-  const made = new SessionClient(peer, 0);
-  expect(await made.open()).toMatchObject({ kind: "kept" });
+  const made = new SessionClient(ownPeer(options, name), 0);
+  await openPastNewLog(made);
   return made;
 }
 

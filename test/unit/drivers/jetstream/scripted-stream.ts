@@ -292,9 +292,10 @@ export class StreamNode {
     return (await this.ask({ kind: "renew", ...this.session }))?.kind;
   }
 
-  /** Opens the session and acquires the name with this token. */
+  /** Opens the session, waits while the log is new, and acquires the name with this token. */
   async hold(name: string, proposal: number): Promise<void> {
-    await this.ask({ kind: "open", ...this.session });
+    const opened = await this.ask({ kind: "open", ...this.session });
+    if (opened?.kind === "kept") await this.#stream.run(opened.waitMs ?? 0);
     const item = { name, claim: 1, proposal, value: new Uint8Array(), ticket: undefined };
     const reply = await this.ask({ kind: "acquire", ...this.session, items: [item] });
     if (reply?.kind !== "acquired") throw new Error(`not acquired: ${JSON.stringify(reply)}`);

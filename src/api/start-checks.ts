@@ -1,4 +1,4 @@
-import { embeddedBus } from "../bus/embedded/bus.ts";
+import { DEFAULT_BUS_PORT, embeddedBus } from "../bus/embedded/bus.ts";
 import type { Bus } from "../bus/port.ts";
 import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
 import { InvalidArgumentError } from "../kernel/errors/errors.ts";
@@ -28,13 +28,16 @@ export function checkIgnoredVariables({ bus, secret }: NodeOptions, environment:
     );
 }
 
-/** @throws InvalidArgumentError if each pod of a production deployment would form a cluster of its own by default */
-export function checkBusInPod(bus: Bus, environment: EnvVariables): void {
-  const isPod = readVariable(environment, "KUBERNETES_SERVICE_HOST") !== undefined;
-  if (!isPod || readVariable(environment, "NODE_ENV") !== "production" || !defaultBuses.has(bus)) return;
+/** @throws InvalidArgumentError if each machine of a production deployment would form a cluster of its own by default */
+export function checkBusInProduction({ bus }: NodeOptions, environment: EnvVariables): void {
+  if (readVariable(environment, "NODE_ENV") !== "production") return;
+  const hasOption = bus !== undefined && !defaultBuses.has(bus);
+  if (hasOption || readVariable(environment, "ROLLCALL_BUS_PORT") !== undefined) return;
+  const useNats =
+    bus === undefined ? "Set NATS_URL, and pass optionsFromEnvironment() to startNode()." : "Set NATS_URL.";
   throw missing(
     "bus",
-    "This node runs in a Kubernetes pod with NODE_ENV=production, but was not told its bus, so it cannot find nodes in other pods. Set NATS_URL, and pass optionsFromEnvironment() to startNode(). If all nodes of the cluster run in this pod, pass bus: embeddedBus() or set ROLLCALL_BUS_PORT instead.",
+    `NODE_ENV is production, but this node was not told its bus, so it cannot find nodes on other machines or in other containers. ${useNats} If all nodes of the cluster run here, set ROLLCALL_BUS_PORT=${DEFAULT_BUS_PORT} to choose the embedded bus.`,
   );
 }
 

@@ -131,25 +131,34 @@ test("a node without a bus follows ROLLCALL_BUS_PORT", async () => {
   expect(two.nodes().map(({ id }) => id)).toContain(one.id);
 });
 
-test("only in a production pod must a node be told its bus", async () => {
+test("only in production must a node be told its bus", async () => {
   // An aborted start passes the checks, but does not open the default port.
   const signal = AbortSignal.abort(new Error("accepted"));
   const start = (options: Partial<NodeOptions>) => warningsOfStart({ ...options, signal });
-  vi.stubEnv("KUBERNETES_SERVICE_HOST", "127.0.0.1").stubEnv("NODE_ENV", "production");
-  for (const options of [{ bus: undefined }, optionsFromEnvironment({})])
-    await expect(start(options)).rejects.toThrow(/Kubernetes.*NATS_URL.*bus: embeddedBus\(\)/);
+  const untold = [{ bus: undefined }, optionsFromEnvironment({})];
+  vi.stubEnv("NODE_ENV", "production");
+  for (const options of untold)
+    await expect(start(options)).rejects.toThrow(/^NODE_ENV.*NATS_URL.*ROLLCALL_BUS_PORT=4229 /);
   for (const options of [{}, { bus: embeddedBus() }, optionsFromEnvironment({ ROLLCALL_BUS_PORT: "4300" })])
     await expect(start(options)).rejects.toThrow("accepted");
-  vi.stubEnv("NODE_ENV", "test");
-  await expect(start({ bus: undefined })).rejects.toThrow("accepted");
-  vi.stubEnv("KUBERNETES_SERVICE_HOST", "").stubEnv("NODE_ENV", "production");
-  await expect(start({ bus: undefined })).rejects.toThrow("accepted");
+  vi.stubEnv("ROLLCALL_BUS_PORT", "4229");
+  for (const options of untold) await expect(start(options)).rejects.toThrow("accepted");
+  vi.stubEnv("ROLLCALL_BUS_PORT", "").stubEnv("NODE_ENV", "test");
+  for (const options of untold) await expect(start(options)).rejects.toThrow("accepted");
+});
+
+test("a command in production follows the variable that its error names", async () => {
+  const refused = await rollcallInProcess(["nodes"], { NODE_ENV: "production" });
+  expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining("ROLLCALL_BUS_PORT=4229 ") });
+  expect(refused.stderr).not.toContain("startNode");
+  const variables = { NODE_ENV: "production", ROLLCALL_BUS_PORT: `${await freePort()}` };
+  expect(await rollcallInProcess(["nodes"], variables)).toMatchObject({ code: 0 });
 });
 
 test("simulated nodes ignore the environment", async () => {
   const variables = {
     ...{ NATS_URL: "nats://127.0.0.1:1", ROLLCALL_SECRET: "long secret", ROLLCALL_LEASES: "etcd" },
-    ...{ KUBERNETES_SERVICE_HOST: "127.0.0.1", NODE_ENV: "production" },
+    NODE_ENV: "production",
   };
   for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value);
   await simulate({

@@ -160,13 +160,13 @@ console.log(JSON.stringify({ renamed, stack }));`;
   expect(JSON.parse(stdout)).toEqual({ renamed: [], stack: expect.stringContaining("at parseOptions ") });
 });
 
-test("startNode without a bus in a production pod ends the program with the fix", async () => {
+test("startNode without a bus in production ends the program with the fix", async () => {
   const source = `import { startNode } from "rollcall";
 await startNode({ cluster: "forgotten" });
 `;
   const file = join(program, "forgotten.mjs");
   await writeFile(file, source);
-  const env = { NODE_ENV: "production", KUBERNETES_SERVICE_HOST: "127.0.0.1" };
+  const env = { NODE_ENV: "production" };
   await expect(run(process.execPath, [file], { env })).rejects.toThrow(
     "Set NATS_URL, and pass optionsFromEnvironment() to startNode().",
   );

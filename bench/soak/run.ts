@@ -39,7 +39,7 @@ const problems: string[] = [];
 try {
   const { factor, seconds } = readOptions();
   await using nats = await NatsServer.start();
-  await using redis = await RedisServer.start({ config: "appendonly yes" });
+  await using redis = await RedisServer.forObjects();
   using one = new NodeProcess<Commands>(NODE, "one", "two", nats.url, redis.url);
   using two = new NodeProcess<Commands>(NODE, "two", "three", nats.url, redis.url);
   using three = new NodeProcess<Commands>(NODE, "three", "one", nats.url, redis.url);

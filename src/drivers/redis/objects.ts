@@ -10,8 +10,8 @@ import { RedisObjectStore } from "./objects/store.ts";
  * Keeps the states of objects on a Redis server. It connects on first use. An idle connection does not keep the program running,
  * so disposing of the store is optional.
  *
- * It refuses a server without `appendonly yes`. Redis replicates asynchronously, so a failover can lose acknowledged saves.
- * `docs/redis.md` lists the server requirements.
+ * A save is confirmed when it is on the server's disk, and on a replica while one is connected. So the store refuses a server without
+ * `appendonly yes` and `appendfsync always`. `docs/redis.md` lists the server requirements.
  *
  * Prefer `namespace` to a client's `keyPrefix`, which `ioredis` applies to objects only since 5.9. A listing fails if Redis fails
  * over meanwhile. While the hash slot of a type moves in a Redis Cluster, saves that change an alarm wait.

@@ -9,7 +9,7 @@ const LONG = { timeoutMs: WAIT_TIMEOUT_MS };
 
 let redis: RedisServer;
 beforeAll(async () => {
-  redis = await RedisServer.start({ config: "appendonly yes" });
+  redis = await RedisServer.forObjects();
   return () => redis[Symbol.asyncDispose]();
 });
 

@@ -25,9 +25,9 @@ export class RedisServer extends ServerProcess {
     return server.begin(options.config);
   }
 
-  /** Starts a server that logs its writes, as `redisObjects` demands. */
+  /** Starts a server that has each write on disk before it answers, as `redisObjects` demands. */
   static forObjects(): Promise<RedisServer> {
-    return RedisServer.start({ config: "appendonly yes\nappendfsync no" });
+    return RedisServer.start({ config: "appendonly yes\nappendfsync always" });
   }
 
   get url(): string {

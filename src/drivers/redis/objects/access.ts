@@ -1,6 +1,7 @@
 import type { ConnectionOptions } from "node:tls";
 import { HostResolver } from "../../../clients/host-resolver.ts";
 import { withDeadline } from "../../../features/objects/stores/request.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { WarningFilter } from "../../../kernel/logging/warning-filter.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import { inEmptyContext } from "../../../kernel/user-code.ts";
@@ -17,15 +18,30 @@ export const CONNECT_MS = 5_000;
 /** After a failed connect, requests get the same error for this long instead of each trying to connect. */
 const RECONNECT_DELAY_MS = 100;
 
+/** Where a command can be sent: a connection, or one server of a `Cluster`. */
+export interface Target {
+  command(name: string, ...args: readonly Argument[]): Promise<unknown>;
+}
+
 /** An open connection of either kind. */
-export interface Channel {
+export interface Channel extends Target {
   /** The `ioredis` client, for the watchdog. */
   readonly client: unknown;
-  command(name: string, ...args: readonly Argument[]): Promise<unknown>;
+  /** Only in a Redis Cluster: the server that answered a command. */
+  serverOf?(sent: Promise<unknown>): Target;
   /** Needed while commands are in flight. An idle channel lets the program exit, so programs need not close it. */
   keepProcessAlive(isNeeded: boolean): void;
   batchWrites?(): void;
   close(): Promise<void>;
+}
+
+/** The commands of an open connection. */
+export interface Link extends Commands {
+  /**
+   * Returns commands that add each server that answers to the set. Commands without a key, such as `WAIT`, reach that server through
+   * its entry, which is the same object for as long as the connection to it lasts.
+   */
+  noting(answered: Set<Commands>): Commands;
 }
 
 /** A store's connection to its Redis server. It is opened on demand, and again after it has closed. */
@@ -36,7 +52,7 @@ export abstract class RedisAccess implements AsyncDisposable {
   /** The latest connection, which may still be opening. */
   protected channel: Channel | undefined;
   readonly #warnings = new WarningFilter();
-  #commands: Promise<Commands> | undefined;
+  #commands: Promise<Link> | undefined;
 
   /** Changes with each new connection, which may reach another server. */
   get connection(): unknown {
@@ -44,7 +60,7 @@ export abstract class RedisAccess implements AsyncDisposable {
   }
 
   /** Returns a channel on which commands arrive in order, or not at all. @throws RedisFailure */
-  commands(): Promise<Commands> {
+  commands(): Promise<Link> {
     // The connection outlives the request that opens it, so it must not keep that trace.
     this.#commands ??= inEmptyContext(() => this.#dial());
     return this.#commands;
@@ -64,12 +80,12 @@ export abstract class RedisAccess implements AsyncDisposable {
   /** @param onEnd to be called once, when a connection that had opened can no longer be used */
   protected abstract connect(onEnd: () => void): Promise<Channel>;
 
-  async #dial(): Promise<Commands> {
+  async #dial(): Promise<Link> {
     const forget = () => {
       this.#commands = undefined;
     };
     try {
-      return commandsOf(await this.connect(forget), this.label);
+      return linkOf(await this.connect(forget), this.label);
     } catch (error) {
       realClock.after(RECONNECT_DELAY_MS, forget);
       throw error;
@@ -133,18 +149,21 @@ export class OwnConnection extends RedisAccess {
   }
 }
 
-function commandsOf(connection: Channel, label: string): Commands {
+function linkOf(connection: Channel, label: string): Link {
   let inFlight = 0;
   connection.keepProcessAlive(false);
   const watchdog = new ConnectionWatchdog(connection.client);
-  return {
+  const commandsTo = (target: Target, onAnswer?: (server: Target) => void): Commands => ({
     async command(request, name, ...args) {
       watchdog.onSent(request, args);
       if (inFlight === 0) connection.keepProcessAlive(true);
       inFlight += 1;
       connection.batchWrites?.();
       try {
-        return await connection.command(name, ...args);
+        const sent = target.command(name, ...args);
+        const reply = await sent;
+        onAnswer?.(connection.serverOf?.(sent) ?? connection);
+        return reply;
       } catch (error) {
         const failure = explain(error, label);
         // After a failover, a new connection to the same address may reach the new primary.
@@ -155,5 +174,13 @@ function commandsOf(connection: Channel, label: string): Commands {
         if (inFlight === 0) connection.keepProcessAlive(false);
       }
     },
+  });
+  const servers = new WeakMap<Target, Commands>();
+  return {
+    ...commandsTo(connection),
+    noting: (answered) =>
+      commandsTo(connection, (server) =>
+        answered.add(getOrCreate(servers, server, () => commandsTo(server))),
+      ),
   };
 }

@@ -3,8 +3,9 @@ import { CachedCheck } from "../../../features/objects/stores/cached-check.ts";
 import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import { parseInfo } from "../client/info.ts";
 import type { RedisAccess } from "./access.ts";
+import type { Durability } from "./durability.ts";
 import { RedisFailure, unlessForbidden } from "./failure.ts";
-import { INFO, runScript } from "./script.ts";
+import { type Commands, INFO, NOTHING, runScript } from "./script.ts";
 
 /** How long a check is cached. `CONFIG SET`, a failover and a slot migration can all change the settings without notice. */
 const VALID_MS = 2_000;
@@ -15,12 +16,14 @@ export class ServerChecks {
   readonly #mayLoseStates: boolean;
   /** One check per object type in a Redis Cluster, and otherwise a single check. */
   readonly #checks = new Map<string, CachedCheck>();
-  #isForbidden = false;
+  readonly #durabilityOf: (server: Commands) => Durability;
+  #isInfoForbidden = false;
   /** The connection on which the last check ran. */
   #connection: unknown;
 
-  constructor(access: RedisAccess, mayLoseStates: boolean) {
+  constructor(access: RedisAccess, mayLoseStates: boolean, durabilityOf: (server: Commands) => Durability) {
     this.#access = access;
+    this.#durabilityOf = durabilityOf;
     this.#mayLoseStates = mayLoseStates;
   }
 
@@ -29,7 +32,6 @@ export class ServerChecks {
    * @throws RedisFailure if the server cannot keep objects
    */
   ensure(prefix: string, request: StoreRequest): Promise<void> | undefined {
-    if (this.#isForbidden) return undefined;
     const name = this.#access.isCluster ? prefix : "";
     const check = getOrCreate(
       this.#checks,
@@ -42,16 +44,21 @@ export class ServerChecks {
 
   async #check(prefix: string, request: StoreRequest): Promise<void> {
     const { label } = this.#access;
-    const commands = await this.#access.commands();
+    const servers = new Set<Commands>();
+    const commands = (await this.#access.commands()).noting(servers);
     // Prefer a script, because a `Cluster` sends a keyless INFO to any server. Some servers forbid INFO in scripts, so fall back.
-    const info =
-      (await runScript(commands, request, INFO, [prefix], []).catch(unlessForbidden)) ??
-      (await commands.command(request, "INFO").catch(unlessForbidden));
-    this.#isForbidden = info === undefined;
+    let info: unknown;
+    if (!this.#isInfoForbidden) {
+      info = await runScript(commands, request, INFO, [prefix], []).catch(unlessForbidden);
+      const [server = commands] = servers;
+      info ??= await server.command(request, "INFO").catch(unlessForbidden);
+    } else await runScript(commands, request, NOTHING, [prefix], []);
+    this.#isInfoForbidden = info === undefined;
     this.#connection = this.#access.connection;
     const { refusal, warnings } = assessServer(String(info), this.#mayLoseStates);
     if (refusal !== undefined) throw new RedisFailure(`Redis ${label} cannot keep objects. ${refusal}`);
     for (const warning of warnings) this.#access.warn(warning);
+    for (const server of servers) await this.#durabilityOf(server).checkSettings(request);
   }
 }
 
@@ -73,10 +80,10 @@ export function assessServer(info: string, mayLoseStates = false) {
   else if (isLogged === "0" && !mayLoseStates)
     // A server that is only restarted with the new setting ignores its snapshot, and starts empty.
     refusal =
-      "It does not log its writes, so a restart loses states. Run `CONFIG SET appendonly yes`, and then add `appendonly yes` to its configuration. Or accept the loss with the option `mayLoseStates: true`.";
+      "It does not log its writes, so a restart loses states. Run `CONFIG SET appendonly yes` and `CONFIG SET appendfsync always`, and then add both settings to its configuration. Or accept the loss with the option `mayLoseStates: true`.";
   if (policy === undefined || (isLogged === undefined && !mayLoseStates))
     warnings.push(
-      "INFO does not show its settings. Make sure that it has `appendonly yes` and `maxmemory-policy noeviction`, or it may lose states.",
+      "INFO does not show its settings. Make sure that it has `appendonly yes` and `maxmemory-policy noeviction`, and set the option `replicas` if it has any, or it may lose states.",
     );
   // A `volatile-*` policy, the default of several hosted services, loses no state: only objects without a state have an expiry.
   if (policy?.startsWith("volatile-") === true)

@@ -5,7 +5,7 @@ import { monotonicNow } from "../../../kernel/time/clock.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { Redis } from "../client/connection.ts";
-import { type Channel, CONNECT_MS, RedisAccess } from "./access.ts";
+import { type Channel, CONNECT_MS, RedisAccess, type Target } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
 
 /** A `Redis` or `Cluster` client of `ioredis`. */
@@ -84,10 +84,10 @@ export class DuplicateClient extends RedisAccess {
       if (isOpen) realClock.after(IDLE_MS, closeIfIdle);
     };
     const channel: Channel = {
+      ...targetOf(client),
+      ...(this.isCluster && { serverOf: followCommands(client) }),
       client,
       close,
-      // Before 5.9, `ioredis` finds the keys, and so the server in a cluster, only for a command in lower case.
-      command: (name, ...args) => client.callBuffer(name.toLowerCase(), args as (string | Buffer | number)[]),
       keepProcessAlive: (isNeeded) => (idleSinceMs = isNeeded ? undefined : monotonicNow(realClock)),
     };
     this.channel = channel;
@@ -118,4 +118,32 @@ export class DuplicateClient extends RedisAccess {
     const sentinels = valueAt(known, ["connector", "sentinelIterator", "sentinels"]);
     return client.duplicate({ ...CONNECTION, ...(db === undefined ? {} : { db }), sentinels });
   }
+}
+
+function targetOf(client: Redis): Target {
+  return {
+    // Before 5.9, `ioredis` finds the keys, and so the server in a cluster, only for a command in lower case.
+    command: (name, ...args) => client.callBuffer(name.toLowerCase(), args as (string | Buffer | number)[]),
+  };
+}
+
+/**
+ * Records where a `Cluster` that is not yet connected sends each command. Its table of slots would not do: while a slot migrates,
+ * some commands go to the next owner.
+ */
+function followCommands(cluster: Redis): (sent: Promise<unknown>) => Target {
+  const servers = new WeakMap<Promise<unknown>, Target>();
+  cluster.on("+node", (node: Redis) => {
+    const target = targetOf(node);
+    const send = node.sendCommand.bind(node);
+    node.sendCommand = (command, stream) => {
+      servers.set(command.promise, target);
+      return send(command, stream);
+    };
+  });
+  return (sent) => {
+    const server = servers.get(sent);
+    if (server === undefined) throw new Error("This version of ioredis does not show which server answered.");
+    return server;
+  };
 }

@@ -68,3 +68,8 @@ export function unlessForbidden(error: unknown): undefined {
   if (error instanceof RedisFailure && error.code === "NOPERM") return undefined;
   throw error;
 }
+
+/** Also passes over a command that the server does not know, which is how most managed servers hide one. */
+export function unlessUnavailable(error: unknown): undefined {
+  return error instanceof RedisFailure && error.code === "ERR" ? undefined : unlessForbidden(error);
+}

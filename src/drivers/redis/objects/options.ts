@@ -16,11 +16,14 @@ export interface RedisObjectsOptions {
    */
   readonly namespace?: string | undefined;
   /**
-   * How many replicas must have a state before it counts as saved: a whole number from 0 to 10. This makes it unlikely that a
-   * failover loses acknowledged saves. Not available with a `Cluster`. Default 0.
+   * How many replicas must have a state before it counts as saved, even if fewer are connected: a whole number from 0 to 10. With 0,
+   * the default, a save waits for one replica while any is connected.
    */
   readonly replicas?: number | undefined;
-  /** Accepts a server without `appendonly yes`, which loses confirmed saves when it restarts. Default false. */
+  /**
+   * Accepts a server without `appendonly yes` and `appendfsync always`, and waits only for the `replicas` that you ask for. A restart
+   * or failover then loses confirmed saves. Default false.
+   */
   readonly mayLoseStates?: boolean | undefined;
   /** Passed to `tls.connect` for a `rediss://` server, for example to set your own certificate authority or a client certificate. */
   readonly tls?: ConnectionOptions | undefined;
@@ -57,19 +60,16 @@ export function checkRedisObjects(server: unknown, input: unknown) {
     mayLoseStates = false,
     tls,
   } = checkBusOptions(FUNCTION_NAME, schema, input, EXPECTED);
-  const access = accessTo(server, { replicas, tls });
+  const access = accessTo(server, tls);
   return { access, keyPrefix: new KeyPrefix(server), mayLoseStates, namespace, replicas };
 }
 
-function accessTo(server: unknown, { replicas, tls }: RedisObjectsOptions): RedisAccess {
+function accessTo(server: unknown, tls: ConnectionOptions | undefined): RedisAccess {
   if (typeof server !== "string") {
     if (!hasMethod(server, "pipeline") || !hasMethod(server, "duplicate"))
       throw new InvalidArgumentError(`${FUNCTION_NAME}.server`, "(hidden)", EXPECTED_SERVER);
     if (tls !== undefined) throw unusable("tls", "only works with a URL. A client has settings of its own");
-    const access = new DuplicateClient(server as unknown as RedisClient);
-    // `WAIT` has no key, so it would not reach the server of the write.
-    if (replicas !== 0 && access.isCluster) throw unusable("replicas", "does not work with a Redis Cluster");
-    return access;
+    return new DuplicateClient(server as unknown as RedisClient);
   }
   const address = readRedisAddress(server);
   if ("wrong" in address) {

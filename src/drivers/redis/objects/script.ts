@@ -172,3 +172,6 @@ export const INFO = script(`
 local info = redis.pcall('INFO')
 return type(info) == 'string' and info
 `);
+
+/** Only finds the server of a key. KEYS: that key. */
+export const NOTHING = script("return 0");

@@ -11,14 +11,15 @@ import type {
 } from "../../../features/objects/store.ts";
 import { checkType, decodeKey, encodeId, TAKES_ANY_KEY } from "../../../features/objects/stores/id.ts";
 import { withRequest } from "../../../features/objects/stores/request.ts";
+import { getOrCreate } from "../../../kernel/collections/get-or-create.ts";
 import type { Argument } from "../client/connection.ts";
 import type { RedisAccess } from "./access.ts";
 import { ServerChecks } from "./checks.ts";
+import { Durability } from "./durability.ts";
 import { RedisFailure } from "./failure.ts";
 import type { KeyPrefix } from "./key-prefix.ts";
 import { listKeys } from "./list.ts";
 import type { RedisObjectsSettings } from "./options.ts";
-import { ReplicatedWrites } from "./replicated.ts";
 import { bufferOf, claimOf, listOf, numberOf, oneOf } from "./replies.ts";
 import { CLAIM, type Commands, DUE_SHARDS, KEY_PREFIX, PEEK, runScript, SAVE } from "./script.ts";
 
@@ -31,14 +32,17 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
   readonly #access: RedisAccess;
   readonly #checks: ServerChecks;
   readonly #keyPrefix: KeyPrefix;
-  readonly #writes: ReplicatedWrites;
+  readonly #durabilityOf: (server: Commands) => Durability;
   readonly #namespace: string;
 
   constructor({ access, keyPrefix, mayLoseStates, namespace, replicas }: RedisObjectsSettings) {
     this.#access = access;
-    this.#checks = new ServerChecks(access, mayLoseStates);
+    const servers = new WeakMap<Commands, Durability>();
+    const durabilityOf = (server: Commands) =>
+      getOrCreate(servers, server, () => new Durability(server, { access, mayLoseStates, replicas }));
+    this.#checks = new ServerChecks(access, mayLoseStates, durabilityOf);
     this.#keyPrefix = keyPrefix;
-    this.#writes = new ReplicatedWrites(access, replicas);
+    this.#durabilityOf = durabilityOf;
     this.#namespace = namespace;
   }
 
@@ -149,7 +153,12 @@ export class RedisObjectStore implements ObjectStore, AsyncDisposable {
     send: Send<unknown>,
   ): Promise<unknown> {
     const run = (request: StoreRequest): Promise<unknown> => {
-      const write = () => this.#writes.write(request, (commands) => send(commands, request));
+      const write = async () => {
+        const servers = new Set<Commands>();
+        const reply = await send((await this.#access.commands()).noting(servers), request);
+        for (const server of servers) await this.#durabilityOf(server).confirm(request);
+        return reply;
+      };
       const checked = this.#checks.ensure(prefix, request);
       if (checked === undefined) return write();
       // Do not send a claim that the caller has abandoned, because it would take the object from its next owner.

@@ -1,8 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import pg from "pg";
 import { expect, onTestFinished, test } from "vitest";
-import type { RedisAccess } from "../../../../src/drivers/redis/objects/access.ts";
-import { ReplicatedWrites } from "../../../../src/drivers/redis/objects/replicated.ts";
+import { Durability } from "../../../../src/drivers/redis/objects/durability.ts";
 import { defineObject, memoryObjects, type ObjectStore } from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
@@ -153,13 +152,15 @@ test("each Redis save stays in its caller's trace when several saves share one W
   const node = await shells.start("a", { telemetry: openTelemetry() });
   const waits: (() => void)[] = [];
   const command = () => spans.within("WAIT", () => new Promise((resolve) => waits.push(() => resolve(1))));
-  const writes = new ReplicatedWrites({ commands: async () => ({ command }) } as unknown as RedisAccess, 1);
+  const access = { label: "a:6379", warn: () => undefined };
+  const durability = new Durability({ command }, { access, mayLoseStates: true, replicas: 1 });
   const inner = memoryObjects();
   const store: ObjectStore = {
     claim: (...args) => inner.claim(...args),
     due: (...args) => inner.due(...args),
     async save(id, turn, seq, record, request = { timeoutMs: 1, signal: AbortSignal.abort() }) {
-      await writes.write(request, () => spans.within("write", () => inner.save(id, turn, seq, record)));
+      await spans.within("write", () => inner.save(id, turn, seq, record));
+      await durability.confirm(request);
       return "saved";
     },
   };

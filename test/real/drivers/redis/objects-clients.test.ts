@@ -20,10 +20,10 @@ beforeAll(async () => {
   const busPorts = [await freePort(), await freePort()];
   const member = (port: number | undefined) =>
     RedisServer.start({
-      config: `appendonly yes\ncluster-enabled yes\ncluster-announce-ip 127.0.0.1\ncluster-port ${port}`,
+      config: `appendonly yes\nappendfsync always\ncluster-enabled yes\ncluster-announce-ip 127.0.0.1\ncluster-port ${port}`,
     });
   [server, source, target] = await Promise.all([
-    RedisServer.start({ config: "appendonly yes" }),
+    RedisServer.forObjects(),
     member(busPorts[0]),
     member(busPorts[1]),
   ]);

@@ -11,9 +11,14 @@ let clustered: RedisServer;
 let cluster: Cluster;
 let client: Redis;
 beforeAll(async () => {
-  server = await RedisServer.start({ config: "appendonly yes" });
+  server = await RedisServer.forObjects();
   client = new Redis(server.url, { keyPrefix: "shop:", enableAutoPipelining: true });
-  const config = ["appendonly yes", "cluster-enabled yes", "cluster-announce-ip 127.0.0.1"];
+  const config = [
+    "appendonly yes",
+    "appendfsync always",
+    "cluster-enabled yes",
+    "cluster-announce-ip 127.0.0.1",
+  ];
   clustered = await RedisServer.start({
     config: [...config, `cluster-port ${await freePort()}`].join("\n"),
   });

@@ -197,6 +197,22 @@ test("with a default Sentinel client, the Redis store leaves the former primary 
   expect([await read(next, ID), await read(next, idOf("new"))]).toEqual(["before", "after"]);
 });
 
+test("a planned Sentinel failover loses no confirmed save", async () => {
+  const config = `${LOGGED}\nrepl-diskless-sync-delay 0`;
+  const former = await start(config);
+  const replica = await start(`${config}\nreplicaof 127.0.0.1 ${former.port}`);
+  await eventually(async () => String(await replica.ask("INFO")).includes("master_link_status:up"));
+  const sentinel = await Sentinel.of(former);
+  const client = newClient({ sentinels: [{ host: "127.0.0.1", port: sentinel.port }], name: "main" });
+  await using store = redisObjects(client);
+  const { turn } = await take(store, ID);
+  await eventually(async () => (await sentinel.ask("SENTINEL", "FAILOVER", "main").catch(String)) === "OK");
+  // Sentinel closes the connections of the replica that it promotes.
+  await eventually(async () => String(await replica.ask("INFO").catch(String)).includes("role:master"));
+  await eventually(async () => (await store.save(ID, turn, 1, recordOf("x")).catch(String)) === "saved");
+  expect(await read(redisObjects(replica.url), ID)).toBe("x");
+});
+
 test.each(["closes", "never connects"])(
   "a program that %s its Sentinel client exits by itself",
   async (kind) => {

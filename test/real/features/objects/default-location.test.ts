@@ -78,7 +78,7 @@ describe.each(Object.entries(STORES))("the default of %s", (setting, start) => {
 });
 
 test("the default namespace has another owner under a keyPrefix", async () => {
-  const { url } = own(await RedisServer.start({ config: "appendonly yes" }));
+  const { url } = own(await RedisServer.forObjects());
   const client = new Redis(url, { keyPrefix: "blog:", lazyConnect: true });
   for (const [cluster, server] of Object.entries({ shop: url, blog: client })) {
     const { host, node } = await hostIn(cluster, own(redisObjects(server)));

@@ -1,10 +1,9 @@
-import { Cluster, Redis } from "ioredis";
+import { Redis } from "ioredis";
 import { expect, test } from "vitest";
 import { assessServer } from "../../../../src/drivers/redis/objects/checks.ts";
 import { redisObjects } from "../../../../src/redis.ts";
 
 const client = new Redis({ lazyConnect: true, port: 1 });
-const cluster = new Cluster([{ port: 1 }], { lazyConnect: true });
 
 test.each<[string, () => unknown, string]>([
   [
@@ -28,11 +27,6 @@ test.each<[string, () => unknown, string]>([
     "a fractional replica count",
     () => redisObjects("redis://a", { replicas: 0.5 }),
     "a whole number from 0 to 10",
-  ],
-  [
-    "replicas with a Redis Cluster",
-    () => redisObjects(cluster, { replicas: 1 }),
-    "replicas does not work with a Redis Cluster",
   ],
   [
     "TLS options with a user-supplied client",

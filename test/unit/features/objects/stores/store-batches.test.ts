@@ -1,7 +1,5 @@
 import { expect, test } from "vitest";
 import { SaveQueue } from "../../../../../src/drivers/postgres/save-queue.ts";
-import type { RedisAccess } from "../../../../../src/drivers/redis/objects/access.ts";
-import { ReplicatedWrites } from "../../../../../src/drivers/redis/objects/replicated.ts";
 import type { StoreRequest } from "../../../../../src/features/objects/store.ts";
 import { entryName, obsoleteEntries } from "../../../../../src/features/objects/stores/file/alarm-entry.ts";
 import {
@@ -51,18 +49,6 @@ test("saves from a failed batch are retried one by one, and batched again after 
   await saveAll();
   await saveAll("abcde");
   expect(sizes()).toEqual([4, 1, 1, 2, 5]);
-});
-
-test("concurrent Redis writes share one wait for the replicas, and each gets its own result", async () => {
-  const commands: unknown[] = [];
-  const command = async (_request: unknown, name: string) => commands.push(name) && 1;
-  const writes = new ReplicatedWrites({ commands: async () => ({ command }) } as unknown as RedisAccess, 1);
-  const sends = [() => Promise.reject("refused"), async () => "saved"];
-  expect(await Promise.allSettled(sends.map((send) => writes.write({ timeoutMs: 1 }, send)))).toEqual([
-    { status: "rejected", reason: "refused" },
-    { status: "fulfilled", value: "saved" },
-  ]);
-  expect(commands).toEqual(["WAIT"]);
 });
 
 test("the file store's cleanup deletes only files that no current or later save needs", () => {

@@ -12,6 +12,8 @@ import { type CommonFlags, runInCluster } from "./run-in-cluster.ts";
 
 const PAGE_KEYS = 1_000;
 const PROGRESS_MS = 1_000;
+/** An import refuses this line. Unlike the marks of an export, it passes through jq, and needs no state before it. */
+const UNFINISHED_LINE = '{"unfinished":"The export failed, so states are missing."}\n';
 
 export interface StatesFlags extends CommonFlags {
   readonly timeoutMs?: number;
@@ -37,7 +39,7 @@ const ACTIONS = { list, show, delete: remove, export: exportAll, import: importA
 export type StatesAction = keyof typeof ACTIONS;
 
 /** @returns the exit code */
-export function runStates(
+export async function runStates(
   action: StatesAction,
   type: string,
   key: string,
@@ -45,7 +47,7 @@ export function runStates(
 ): Promise<number> {
   if (action === "import" && process.stdin.isTTY)
     throw new CommandError(EXIT.usage, "The states are missing. Pass them on standard input: < states.jsonl");
-  return runInCluster(flags, { mustFinish: action === "export" }, ({ node, output, signal }) => {
+  const running = runInCluster(flags, { mustFinish: action === "export" }, ({ node, output, signal }) => {
     const waiting = { signal, timeoutMs: flags.timeoutMs };
     return ACTIONS[action]({
       states: node.states(type),
@@ -56,6 +58,15 @@ export function runStates(
       waiting,
     });
   });
+  let code: number = EXIT.failed;
+  try {
+    code = await running;
+    return code;
+  } finally {
+    // A pipeline hides the exit code, and without a line the output would pass for the export of a type without states.
+    if (action === "export" && code !== EXIT.ok && !process.stdout.isTTY)
+      process.stdout.write(UNFINISHED_LINE);
+  }
 }
 
 async function list({ flags, output, states, waiting }: Job): Promise<number> {

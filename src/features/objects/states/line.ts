@@ -5,6 +5,7 @@ import { packState, unpackState } from "../host/activation/record.ts";
 import { checkKey } from "../shards.ts";
 import type { Key, ObjectRecord } from "../store.ts";
 import { encodeId } from "../stores/id.ts";
+import { UNFINISHED_EXPORT, UNFINISHED_FIELD } from "./end-marks.ts";
 import { EXAMPLE, keyForPath } from "./json-parser.ts";
 import { ByteWriter, PackedReader } from "./packed.ts";
 import { readState } from "./state-from-json.ts";
@@ -103,6 +104,7 @@ function fieldsOf(line: Buffer): ReadonlyMap<string, number> {
   const positions = new Map<string, number>();
   for (let left = reader.size(); left > 0; left -= 1) {
     const field = keyForPath(line, reader.at);
+    if (field === UNFINISHED_FIELD) throw new Error(UNFINISHED_EXPORT);
     if (!(FIELDS as readonly string[]).includes(field))
       throw new Error(`Unknown field ${quote(showKey(field))}. Known fields: ${FIELDS.join(", ")}.`);
     reader.skip();

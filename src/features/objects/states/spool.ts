@@ -72,7 +72,7 @@ export class Spool implements AsyncDisposable {
         this.#fileProblem = messageOf(error);
       }
     if (this.#blocksInMemory.push(this.#block) * BLOCK_BYTES > MAX_MEMORY_BYTES) {
-      const what = `Nothing was imported, because the temporary folder ${tmpdir()} cannot take the input: ${this.#fileProblem}. Set TMPDIR to a writable folder with enough room, or split the input`;
+      const what = `Nothing was imported, because the temporary folder ${tmpdir()} cannot take the input: ${this.#fileProblem}. Set TMPDIR to a writable folder with enough room, or pass the input through jq -c . and split it`;
       throw new LimitExceededError(
         "importMemoryBytes",
         MAX_MEMORY_BYTES,

@@ -76,13 +76,17 @@ export interface States {
    * @returns false if it had no state
    */
   delete(key: Key, options?: WaitingOptions): Promise<boolean>;
-  /** Yields one line of JSON for each state, with its line break. After the last line, it throws if any state was unreadable. */
+  /**
+   * Yields one line of JSON for each state, with its line break. After the last line, it throws if any state was unreadable.
+   * Whitespace marks the first and last line, by which `import` refuses an export that did not finish. To import a selection of the
+   * lines, remove it with `JSON.stringify(JSON.parse(line))`.
+   */
   export(options?: StateExportOptions): AsyncGenerator<string, void, undefined>;
   /**
    * Checks all lines, then saves their states. Large input is kept in a temporary file meanwhile; if that fails, 128 MiB fit in
    * memory. Bytes may be UTF-8 or UTF-16. A huge bigint or regular expression blocks the event loop, as it does in an export.
    *
-   * @throws InvalidArgumentError naming the first bad line; nothing has changed then
+   * @throws InvalidArgumentError naming the first bad line, or for an export that did not finish; nothing has changed then
    * @throws LimitExceededError if there is no room for the input; nothing has changed then
    */
   import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult>;

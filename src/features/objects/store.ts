@@ -109,7 +109,8 @@ export interface ObjectStore {
   ): Promise<readonly { readonly key: Key; readonly atMs: number }[]>;
   /**
    * Returns the shards of a type that have an alarm due before `beforeMs`. It may return extra shards, but must not miss any.
-   * Hosts search every 30 s. Without this method, `due` is called for each of the 1,024 shards.
+   * Hosts search every 30 s, or every hour for a type without `onAlarm`.
+   * Without this method, `due` is called for each of the 1,024 shards.
    */
   dueShards?(type: string, beforeMs: number, request?: StoreRequest): Promise<readonly number[]>;
   /**

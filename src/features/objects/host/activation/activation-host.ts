@@ -25,8 +25,6 @@ export interface ActivationHost<Activation> {
   runningTurns: number;
   /** Set once the host has begun to leave. */
   readonly departure: { readonly staysForBacklog: boolean } | undefined;
-  /** Starts the search for stored alarms, which also delete remnants. */
-  searchAlarms(): void;
   /** Returns a handle through which a local object calls another object. */
   object<D extends AnyObjectType>(
     type: D,

@@ -190,7 +190,7 @@ export class Saver extends SaveTracker {
     span: WorkSpan | undefined,
     request: StoreRequest,
   ): unknown {
-    hintAlarm(this.#owner.clock, record?.alarmMs);
+    hintAlarm(this.#owner.clock, record);
     return sendInSpan(span, request, () => store.save(this.#owner.id, this.#turn, seq, record, request));
   }
 

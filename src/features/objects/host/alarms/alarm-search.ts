@@ -1,13 +1,19 @@
 import type { Pid } from "../../../../kernel/ids.ts";
 import { WarningFilter } from "../../../../kernel/logging/warning-filter.ts";
 import { backgroundOf, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
-import type { Key } from "../../store.ts";
-import { readDue, readDueShards } from "../../stores/client/replies.ts";
+import type { Key, StoreRequest } from "../../store.ts";
+import { readDue, readDueShards, readStored } from "../../stores/client/replies.ts";
 import type { StoreClient } from "../../stores/client/store-client.ts";
 import { asRoutineSearch } from "../../stores/request.ts";
 import { NEAR_MS } from "../activation/alarm.ts";
+import { isRemnant } from "../activation/remnant.ts";
 import type { Ownership } from "../shards/ownership.ts";
-import { type HintedClock, hintStoredAlarms, SEARCH_INTERVAL_MS } from "./search-hints.ts";
+import {
+  type HintedClock,
+  hintStoredAlarms,
+  REMNANT_SEARCH_INTERVAL_MS,
+  searchIntervalOf,
+} from "./search-hints.ts";
 
 const ALARMS_PER_REQUEST = 1_000;
 const POLL_MS = 1_000;
@@ -25,6 +31,8 @@ const REPORT_MS = 30_000;
 export interface AlarmSearchOwner {
   readonly clock: HintedClock;
   readonly ownership: Pick<Ownership, "assigned">;
+  /** If false, the search only deletes remnants, which can wait. */
+  readonly hasOnAlarm: boolean;
   ownerOf(shard: number): Pid | undefined;
   wake(shard: number, keys: readonly Key[]): void;
   /** Called every second, before the search decides which shards are due. */
@@ -56,6 +64,7 @@ export class AlarmSearch {
   #isListing = false;
   #isFailing = false;
   readonly #failures = new WarningFilter(REPORT_MS);
+  readonly #remnantFailures = new WarningFilter(REMNANT_SEARCH_INTERVAL_MS);
 
   constructor(owner: AlarmSearchOwner, type: string, client: StoreClient) {
     this.#owner = owner;
@@ -65,7 +74,7 @@ export class AlarmSearch {
 
   /** Polls until the signal aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
-    hintStoredAlarms(this.#owner.clock, this.#client.store, this.#type, signal);
+    hintStoredAlarms(this.#owner, this.#client.store, this.#type, signal);
     while (!signal.aborted) {
       await pause(backgroundOf(this.#owner.clock), POLL_MS, signal);
       if (!signal.aborted) this.#poll(signal);
@@ -102,12 +111,13 @@ export class AlarmSearch {
    */
   #takeStale(): readonly number[] {
     const atMs = monotonicNow(this.#owner.clock);
+    const searchIntervalMs = searchIntervalOf(this.#owner);
     const stale: number[] = [];
     for (const shard of this.#owner.ownership.assigned) {
       const seen = this.#lastSearches.get(shard);
       const owner = this.#owner.ownerOf(shard);
       // The previous owner may have set more alarms.
-      const isFresh = seen !== undefined && seen.owner === owner && atMs - seen.atMs < SEARCH_INTERVAL_MS;
+      const isFresh = seen !== undefined && seen.owner === owner && atMs - seen.atMs < searchIntervalMs;
       if (isFresh || this.#running.has(shard) || this.#failed.has(shard)) continue;
       this.#lastSearches.set(shard, { atMs, owner, isRoutine: seen !== undefined && seen.owner === owner });
       stale.push(shard);
@@ -133,7 +143,7 @@ export class AlarmSearch {
     if (result === undefined || signal.aborted) return;
     for (const shard of shards) if ("failure" in result || result.answer.has(shard)) this.#queued.add(shard);
     this.#isFailing = "failure" in result;
-    if ("failure" in result) this.#report(result.failure);
+    if ("failure" in result && this.#owner.hasOnAlarm) this.#report(result.failure);
     this.#start(this.#isFailing ? REQUESTS.perPollWhileFailing : REQUESTS.max, signal);
   }
 
@@ -162,22 +172,45 @@ export class AlarmSearch {
     if (result === undefined || signal.aborted) return;
     this.#isFailing = "failure" in result;
     if ("failure" in result) {
-      this.#failed.set(shard, result.late === undefined ? timeouts : timeouts + 1);
-      this.#report(result.failure);
+      this.#onFailed(shard, result.late === undefined ? timeouts : timeouts + 1, result.failure);
       return;
     }
-    const { error, keys } = result.answer;
-    if (error !== undefined) {
-      this.#failed.set(shard, 0);
-      this.#report(error);
-    }
-    if (keys.length >= ALARMS_PER_REQUEST) this.invalidate(shard);
+    const { error, keys: due } = result.answer;
+    if (error !== undefined) this.#onFailed(shard, 0, error);
+    const keys = this.#owner.hasOnAlarm ? due : await this.#remnantsAmong(shard, due, signal);
+    if (signal.aborted) return;
+    if (due.length >= ALARMS_PER_REQUEST && keys.length > 0) this.invalidate(shard);
     try {
       if (keys.length > 0 && this.#owner.ownership.assigned.has(shard)) this.#owner.wake(shard, keys);
     } catch (failure) {
       this.#report(failure);
     }
     this.#start(REQUESTS.perSuccess, signal);
+  }
+
+  /** Leaves out the objects that still have an alarm from an earlier definition, or each search would start them for nothing. */
+  async #remnantsAmong(shard: number, keys: readonly Key[], signal: AbortSignal): Promise<readonly Key[]> {
+    const { store } = this.#client;
+    if (typeof store.read !== "function") return keys;
+    const mayBeRemnant = async (key: Key): Promise<boolean> => {
+      const read = (request: StoreRequest) => store.read?.({ type: this.#type, key, shard }, request);
+      const result = await this.#client.search(read, readStored, () => !signal.aborted);
+      return result === undefined || "failure" in result || isRemnant(result.answer);
+    };
+    const verdicts = await Promise.all(keys.map(mayBeRemnant));
+    return keys.filter((_, index) => verdicts[index]);
+  }
+
+  /** Remnants wait for the next search. A host's first failure is not reported, because its store may still be starting. */
+  #onFailed(shard: number, timeouts: number, error: unknown): void {
+    if (this.#owner.hasOnAlarm) {
+      this.#failed.set(shard, timeouts);
+      this.#report(error);
+    } else if (
+      this.#lastSearches.get(shard)?.isRoutine === true &&
+      this.#remnantFailures.allows("failed", monotonicNow(this.#owner.clock))
+    )
+      this.#owner.onAlarmSearchFailed(error);
   }
 
   get #beforeMs(): number {

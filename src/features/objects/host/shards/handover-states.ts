@@ -1,16 +1,32 @@
 import type { Evictable } from "../../eviction/lru-list.ts";
 import type { ObjectMemory } from "../../eviction/object-memory.ts";
 import type { HandoverFields } from "../../messages.ts";
-import type { ObjectRecord } from "../../store.ts";
+import { shardOfObject } from "../../shards.ts";
+import type { Key, ObjectRecord } from "../../store.ts";
 import type { Answers } from "../activation/answers.ts";
 import { asViewed, isViewed } from "../activation/record.ts";
 import { isRemnant, packRemnant, remnantText } from "../activation/remnant.ts";
+import type { HostSettings } from "../host-settings.ts";
 
 /** Estimated memory of one entry besides its key and state bytes. */
 const ENTRY_BYTES = 512;
 
 /** Records of objects without a store, each with its key string. */
 export type HandoverRecords = HandoverFields["records"];
+
+/** Returns the shard in which this host looks for a key, or `found` if its `together` refuses the key. */
+export function shardOrElse(
+  { definition, type }: Pick<HostSettings, "definition" | "type">,
+  key: Key,
+  found: number,
+): number {
+  try {
+    return shardOfObject(type, definition, Object.freeze(key));
+  } catch {
+    // Each call to the object reports the error.
+    return found;
+  }
+}
 
 export interface HandoverEntry {
   /** There can be several after a network split, if the type has `merge`. */
@@ -86,8 +102,10 @@ export class HandoverStates {
     if (shardStates.size === 0) this.#shards.delete(shard);
   }
 
-  takeShard(shard: number): HandoverRecords {
-    const shardStates = [...(this.#shards.get(shard) ?? [])];
+  takeShard(shard: number, matches = (_text: string, _record: ObjectRecord) => true): HandoverRecords {
+    const shardStates = [...this.entriesOf(shard)].filter(([text, { records }]) =>
+      records.every((record) => matches(text, record)),
+    );
     for (const [text] of shardStates) this.delete(shard, text);
     return shardStates.flatMap(([text, { records }]) => records.map((record) => [text, record] as const));
   }

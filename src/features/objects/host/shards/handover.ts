@@ -1,3 +1,4 @@
+import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../../../kernel/ids.ts";
 import { MAX_TIMER_MS, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
@@ -7,8 +8,9 @@ import type { Cluster } from "../../cluster.ts";
 import { HANDOVER, type HandoverFields, type HostRequest, LARGE_HANDOVER } from "../../messages.ts";
 import type { Placement } from "../../placement.ts";
 import { keyOfText } from "../../shards.ts";
-import type { ObjectRecord } from "../../store.ts";
+import type { Key, ObjectRecord } from "../../store.ts";
 import { asViewed, isViewed, ownCopy } from "../activation/record.ts";
+import { ownerKeyOf } from "../activation/remnant.ts";
 import type { HostSettings } from "../host-settings.ts";
 import type { ObjectTable } from "../object-table.ts";
 import type { HandoverRecords } from "./handover-states.ts";
@@ -34,6 +36,14 @@ const UNSENT =
 const NO_ROOM =
   "States of objects without a store were handed to this node, but exceed its limits.objectBytes. These objects restart from their initial state.";
 
+/** How states are sent. By default, they go to the host that their shard is assigned to. */
+interface Route {
+  /** The host that won a clash over the shard. */
+  readonly winner?: Pid | undefined;
+  /** True if they have arrived in another shard. Their receiver then keeps them, or two hosts that disagree would never stop. */
+  readonly isRegrouped?: true;
+}
+
 interface HandoverOptions {
   readonly cluster: Cluster;
   readonly settings: Pick<HostSettings, "definition" | "store" | "type">;
@@ -43,6 +53,8 @@ interface HandoverOptions {
   readonly ownership: Ownership;
   readonly placement: Placement;
   readonly membership: Pick<HostMembership, "announceTransit" | "joining">;
+  /** Returns the shard in which this host looks for a key that it has got in the shard `found`. */
+  shardOf(key: Key, found: number): number;
   /** Called when this node has taken over a shard from another node. */
   onTaken(shard: number): void;
   /** True if this host may serve the shard for any time to come, also if a move for balance has begun. */
@@ -63,6 +75,8 @@ export class Handover {
   readonly #options: HandoverOptions;
   /** States of shards that this node is releasing but that are already assigned to it again. */
   readonly #retained = new Map<number, { records: HandoverRecords; endTransit(): void }[]>();
+  /** The shards with states that this host looks for in other shards. The host that has sent them has another `together`. */
+  readonly #withStrays = new Set<number>();
   /** Number of states that are on their way to another host. */
   #unconfirmed = 0;
   /** The size of the large states that this host is fetching. */
@@ -78,7 +92,8 @@ export class Handover {
     // Releasing the shard's name ends an unresolved clash, so the other owner would never learn of it unless notified here.
     const otherHost =
       winner ?? (settings.definition.strict === true ? undefined : placement.otherOwnerOf(shard, pid));
-    if (records.length > 0 || otherHost !== undefined) await this.#forward(shard, records, otherHost);
+    if (records.length > 0 || otherHost !== undefined)
+      await this.#forward(shard, records, { winner: otherHost });
   }
 
   /** Called when the host has exited. Warns if a drain has left states behind. */
@@ -99,18 +114,48 @@ export class Handover {
     }
   }
 
+  /** Called when a host has come or gone, so that those that remain may now agree on `together`. */
+  regroupStrays(): void {
+    const { membership, table } = this.#options;
+    const shards = [...this.#withStrays];
+    this.#withStrays.clear();
+    for (const shard of shards) {
+      const isStray = (text: string, record: ObjectRecord) => this.#shardOf(text, record, shard) !== shard;
+      const strays = table.handed.takeShard(shard, isStray);
+      if (strays.length > 0) void this.#regroup(shard, strays).finally(membership.announceTransit(shard));
+    }
+  }
+
   /** Resolves when the sender may release the shard. */
-  async accept({ large, records, shard }: HandoverFields): Promise<void> {
+  async accept({ isRegrouped, large, records, shard }: HandoverFields): Promise<void> {
     const { cluster, membership, settings } = this.#options;
-    if (large === undefined) await this.#receive(shard, records);
+    const receive = (whole: HandoverRecords) =>
+      isRegrouped === true || whole.length === 0 ? this.#receive(shard, whole) : this.#regroup(shard, whole);
+    if (large === undefined) await receive(records);
     else if (cluster.memory.admitsHandover(this.#fetchingBytes + large.bytes)) {
       this.#fetchingBytes += large.bytes;
       await fetchLargeState(cluster.core, large, cluster)
         .finally(() => (this.#fetchingBytes -= large.bytes))
-        .then((state) => this.#receive(shard, withState(records, state)))
+        .then((state) => receive(withState(records, state)))
         .finally(membership.announceTransit(shard));
     } else cluster.log.warn({ object: settings.type, objects: 1 }, NO_ROOM);
     await membership.joining;
+  }
+
+  /** Takes each state to the shard in which this host looks for it. That is another one if a deploy has changed `together`. */
+  #regroup(found: number, records: HandoverRecords): Promise<unknown> {
+    const byShard = new Map<number, HandoverRecords[number][]>();
+    for (const [text, record] of records)
+      getOrCreate(byShard, this.#shardOf(text, record, found), () => []).push([text, record]);
+    return Promise.all(
+      Array.from(byShard, ([shard, part]) =>
+        shard === found ? this.#receive(shard, part) : this.#forward(shard, part, { isRegrouped: true }),
+      ),
+    );
+  }
+
+  #shardOf(text: string, record: ObjectRecord, found: number): number {
+    return this.#options.shardOf(ownerKeyOf(text, record), found);
   }
 
   /** Acquires the shard of handed-over states, or else passes them on. @returns a promise if it passes them on at once */
@@ -137,7 +182,8 @@ export class Handover {
         }
         const id = { type: settings.type, key: keyOfText(text), shard };
         table.receiveState(id, isViewed(record) ? asViewed(ownCopy(record)) : ownCopy(record));
-        if (record.alarmMs !== undefined) table.wake(id);
+        if (this.#shardOf(text, record, shard) !== shard) this.#withStrays.add(shard);
+        else if (record.alarmMs !== undefined) table.wake(id);
       }
       if (dropped > 0) cluster.log.warn({ object: settings.type, objects: dropped }, NO_ROOM);
     };
@@ -148,13 +194,13 @@ export class Handover {
   }
 
   /** Sends states to the next owner, which may change meanwhile. Never rejects. */
-  async #forward(shard: number, records: HandoverRecords, winner?: Pid): Promise<void> {
+  async #forward(shard: number, records: HandoverRecords, route: Route = {}): Promise<void> {
     const { cluster, settings } = this.#options;
     const { message, outbox } = cluster.core;
     this.#unconfirmed += records.length;
     for (const part of batchesOf(records, Math.min(message.bytes, outbox.maxBodyBytes) / 2)) {
       try {
-        await this.#send(shard, part, winner);
+        await this.#send(shard, part, route);
       } catch (error) {
         // `reportUnsent` counts these states in one warning.
         if (error instanceof BusClosedError && cluster.core.drainDeadline.isSet) return;
@@ -165,18 +211,18 @@ export class Handover {
   }
 
   /** Each attempt goes to the host that the shard is assigned to by then. This host keeps the states until it has released the shard. */
-  async #send(shard: number, records: HandoverRecords, winner?: Pid): Promise<void> {
+  async #send(shard: number, records: HandoverRecords, route: Route): Promise<void> {
     const { cluster, membership, ownership, pid, placement } = this.#options;
     const { clock, drainDeadline, limits, outbox } = cluster.core;
     // States queue behind each other, so only a receiver that is down ends the wait early. A drain has its own deadline.
     const moveMs = limits.callMs * ownership.moveScale + limits.drainMs;
     const timeoutMs = drainDeadline.isSet ? MAX_TIMER_MS : Math.min(moveMs, MAX_TIMER_MS);
     const endsAtMs = monotonicNow(clock) + timeoutMs;
-    const nextOwner = (): Pid | undefined => winner ?? placement.assignedTo(shard)?.pid;
+    const nextOwner = (): Pid | undefined => route.winner ?? placement.assignedTo(shard)?.pid;
     for (let to = nextOwner(); to !== pid; to = nextOwner()) {
       if (to === undefined) return;
       try {
-        return await this.#call(to, shard, records, timeoutMs);
+        return await this.#call(to, { shard, records, isRegrouped: route.isRegrouped === true }, timeoutMs);
       } catch (error) {
         if (error instanceof BusClosedError) throw error;
         // Each attempt encodes the states, so let a full queue shrink first.
@@ -191,23 +237,33 @@ export class Handover {
       if (ownership.assigned.has(shard)) return void this.#receive(shard, records);
       // This host is leaving, which the placement does not show yet. Once it has ended, it never will.
       await pause(clock, RETRY_MS);
-      return nextOwner() === pid ? undefined : this.#send(shard, records);
+      return nextOwner() === pid ? undefined : this.#send(shard, records, { ...route, winner: undefined });
     }
     const retained = this.#retained.get(shard) ?? [];
     this.#retained.set(shard, [...retained, { records, endTransit: membership.announceTransit(shard) }]);
   }
 
   /** A state that does not fit in a message travels in pieces, which the receiver fetches. */
-  async #call(to: Pid, shard: number, records: HandoverRecords, timeoutMs: number): Promise<void> {
+  async #call(
+    to: Pid,
+    { isRegrouped = false, records, shard }: HandoverFields,
+    timeoutMs: number,
+  ): Promise<void> {
     const { cluster } = this.#options;
     try {
-      await cluster.call(to, [HANDOVER, shard, records] satisfies HostRequest, { timeoutMs });
+      await cluster.call(to, [HANDOVER, shard, records, isRegrouped] satisfies HostRequest, { timeoutMs });
     } catch (error) {
       const [[, record] = [], second] = records;
       if (!(error instanceof LimitExceededError && error.limit === "messageBytes") || !record || second)
         throw error;
       const { large, process } = serveLargeState(cluster.core, record.state, nodeOfPid(to));
-      const request: HostRequest = [LARGE_HANDOVER, shard, withState(records, new Uint8Array()), large];
+      const request: HostRequest = [
+        LARGE_HANDOVER,
+        shard,
+        withState(records, new Uint8Array()),
+        large,
+        isRegrouped,
+      ];
       const options = { timeoutMs: MAX_TIMER_MS, signal: process.signal };
       await cluster.call(to, request, options).finally(() => process.exit());
     }

@@ -59,7 +59,7 @@ interface OwnershipOptions {
   readonly process: Process;
   /** Returns a promise if the node must wait for it before it acquires a shard. */
   hold?(): Promise<void> | undefined;
-  /** Returns a promise while another host has states of the shard in transit. It resolves when that may have changed. */
+  /** Returns a promise while another host may have states of the shard without its name. It resolves when that may have changed. */
   transitWait?(shard: number): Promise<void> | undefined;
   /** Called when the set of owned shards changes. */
   onChanged(): void;

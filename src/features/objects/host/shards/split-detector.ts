@@ -14,7 +14,7 @@ const AFTER_RECONNECT_MS = 30_000;
  * have run the same objects on the other side. So may a host that is new to this node but has already owned shards.
  *
  * A lost host that never returns looks like a crash. That is treated as a split if any other node returns from being down, or if
- * this node was disconnected from the bus.
+ * this node was disconnected from the bus. So is a hang of this node, during which the others may have taken its objects.
  */
 export class SplitDetector {
   readonly #core: NodeCore;
@@ -26,15 +26,25 @@ export class SplitDetector {
   #lostAtMs: number | undefined;
   #reconnects: number;
   #reconnectedAtMs = Number.NEGATIVE_INFINITY;
+  /** How often a node has gone down. */
+  #downs = 0;
+  /** The node's total stall time, and its `#nodeEvents`, at the last check for a hang. */
+  #stalledMs: number;
+  #nodeEventsSeen: number;
+  /** Set from a hang until it is reported: the node's `#nodeEvents` before it. */
+  #nodeEventsBeforeHang: number | undefined;
 
   constructor(core: NodeCore) {
     this.#core = core;
     this.#reconnects = core.counts.reconnects;
+    this.#stalledMs = core.stalledMs();
+    this.#nodeEventsSeen = this.#nodeEvents;
   }
 
   /** Records a node going up or down. @returns true if the node may come from a lost host's side of a split */
   recordNodeChange({ kind, node }: NodeChange): boolean {
     if (kind === "down") {
+      this.#downs += 1;
       evictOldest(this.#down.add(node.id), MAX_TRACKED);
       return false;
     }
@@ -48,6 +58,28 @@ export class SplitDetector {
     if (reconnects !== this.#reconnects) this.#reconnectedAtMs = monotonicNow(this.#core.clock);
     this.#reconnects = reconnects;
     return this.#lostAtMs !== undefined && this.#reconnectedAtMs > this.#lostAtMs - AFTER_RECONNECT_MS;
+  }
+
+  /**
+   * True once after a stall that was long enough for others to declare this node down. It waits for a sign of another node,
+   * or a lone host would restart an object whose `onStart` blocks that long for ever.
+   */
+  hasHung(): boolean {
+    const { failureDetection, machine } = this.#core;
+    const stalledMs = this.#core.stalledMs();
+    if (stalledMs - this.#stalledMs >= failureDetection.deadAfterMs - failureDetection.heartbeatMs)
+      this.#nodeEventsBeforeHang ??= this.#nodeEventsSeen;
+    this.#stalledMs = stalledMs;
+    this.#nodeEventsSeen = this.#nodeEvents;
+    if (this.#nodeEventsBeforeHang === undefined) return false;
+    if (this.#nodeEventsBeforeHang === this.#nodeEventsSeen && machine.nodes().length === 1) return false;
+    this.#nodeEventsBeforeHang = undefined;
+    return true;
+  }
+
+  /** Grows when a node goes down or a new one is heard, also one that has come and gone during a hang. */
+  get #nodeEvents(): number {
+    return this.#downs + this.#core.machine.challenges;
   }
 
   /** True if a host was lost and has not returned. It may still be running. */

@@ -108,9 +108,9 @@ test("a host passes a due alarm on to the shard's current owner", async () => {
 test.each([
   ["warns of a peer that has none", false, [TOGETHER_DIFFERS]],
   ["does not warn of a peer that has one too", true, []],
-])("a host with a together() sharding function %s", async (_, hasTogether, expected) => {
-  const { addOwner, warnings } = await setUp();
-  await addOwner({ isAble: true, hasTogether });
+])("a host with a store and a together() sharding function %s", async (_, hasTogether, expected) => {
+  const { addOwner, warnings } = await setUp({}, { store: memoryObjects() });
+  await addOwner({ isAble: true, isStored: true, hasTogether });
   expect(warnings().map(({ message }) => message)).toEqual(expected);
 });
 

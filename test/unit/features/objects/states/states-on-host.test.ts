@@ -28,7 +28,6 @@ function fakeHost(store?: { [K in keyof ObjectStore]?: unknown }) {
     store: store && new StoreClient(store as ObjectStore, clock, new SeededRandom("1"), limits),
     ownership: { owns: () => is.owner, tokenOf: () => 9n },
     closer: { accepts: () => is.accepting },
-    searchAlarms() {},
     deactivate: vi.fn(),
   };
   const context = { isAwaited: () => is.awaited };

@@ -120,7 +120,6 @@ export async function activate(parts: Partial<AnyDefinition> = {}, record?: Obje
     cluster,
     definition,
     store: isStored ? store.client : undefined,
-    searchAlarms: vi.fn(),
     runningTurns: 0,
     observer: {
       hook: (_id: object, turn: Turn) => turn,

@@ -48,6 +48,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
     {
       clock: shells.clock,
       ownership: { assigned: new Set(ALL) },
+      hasOnAlarm: true,
       ownerOf: () => undefined,
       wake: (shard) => void seen.woken.add(shard),
       checkRejoins() {

@@ -24,6 +24,7 @@ function startSearch(hasIndex = false) {
   const owner = {
     clock,
     ownership: { assigned: new Set([1, 2]) },
+    hasOnAlarm: true,
     ownerOf: vi.fn(),
     wake: vi.fn(),
     onAlarmSearchFailed: vi.fn(),

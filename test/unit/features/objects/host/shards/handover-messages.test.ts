@@ -50,6 +50,7 @@ function setUp(strict = false) {
       otherOwnerOf: () => world.other,
     },
     membership: { announceTransit: () => () => undefined },
+    shardOf: () => 1,
     onTaken: () => undefined,
   } as never);
   return { clock, events, handover, sent, world };

@@ -157,6 +157,6 @@ test("a handover is retried while the next hosting node is overloaded", async ()
     await shells.run(200);
   }
   expect(next.requests.filter(([kind]) => kind === HANDOVER)).toMatchObject([
-    [HANDOVER, shardOf("thing", "all"), [["x", { version: 1 }]]],
+    [HANDOVER, shardOf("thing", "all"), [["x", { version: 1 }]], false],
   ]);
 });

@@ -20,6 +20,7 @@ function setUp({ store = undefined as object | undefined, next = "next", isOwned
   const table = { size: 0, handed: { size: 0 }, reload: vi.fn(), receiveState: vi.fn() };
   const handover = new Handover({
     mayStay: () => false,
+    shardOf: () => 1,
     cluster: {
       call,
       core: {

@@ -201,6 +201,7 @@ test("a node that loses a host without reconnecting does not count as cut off", 
     clock,
     machine: { isUp: () => false },
     counts: { reconnects: 3 },
+    stalledMs: () => 0,
   } as never);
   splits.recordHosts([hostView("a")]);
   splits.recordHosts([]);

@@ -137,6 +137,7 @@ function detectSplits() {
     core: {
       clock,
       machine: { isUp: () => node.isUp },
+      stalledMs: () => 0,
       counts: {
         get reconnects() {
           return node.reconnects;

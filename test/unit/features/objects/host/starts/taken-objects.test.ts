@@ -112,3 +112,34 @@ test("in a split, the next call takes an object back once", () =>
     await expect(add(a)).rejects.toMatchObject({ outcome: "unsaved" });
     expect(await add(a)).toBe(3);
   }));
+
+test.each([true, false])(
+  "in a split, each side runs an alarm that ends its object once (forget: %s)",
+  async (forget) => {
+    const runs: unknown[] = [];
+    const keys = ["a", "b", "c", "d", "e", "f"];
+    const Invoice = defineObject("invoice", {
+      state: () => 0,
+      calls: { plan: (self) => self.alarm(12_000) },
+      async onAlarm(self) {
+        runs.push(self.key);
+        await new Promise((resolve) => setTimeout(resolve, 1_500));
+        self.end({ forget });
+      },
+    });
+    await simulate({
+      seeds: 1,
+      setup: (node, sim) => void node.host(Invoice, { store: sim.objects }),
+      async workload(sim) {
+        runs.length = 0;
+        for (const key of keys) await sim.nodes[0]?.object(Invoice, key).plan();
+        await sim.sleep(2_000);
+        for (const node of sim.nodes) sim.disconnect(node);
+        await sim.sleep(60_000);
+        sim.heal();
+        await sim.sleep(60_000);
+        for (const key of keys) expect([1, 2, 3]).toContain(runs.filter((run) => run === key).length);
+      },
+    });
+  },
+);

@@ -10,8 +10,11 @@ import type { Key, KeyPage } from "../../store.ts";
 import type { HostSettings } from "../host-settings.ts";
 import { shardOrElse } from "./handover-states.ts";
 
-/** How much of another host is compared with this host's `together`. Calls to a new host wait meanwhile. */
-const SAMPLE = { keys: 256, keysPerShard: 16, shardsAtOnce: 16 } as const;
+/**
+ * How much of another host is compared with this host's `together`. Each shard is, because a change may concern a single group. Calls
+ * to a new host wait meanwhile, for at most `NOTICE`.
+ */
+const SAMPLE = { keysPerShard: 64, shardsAtOnce: 64 } as const;
 
 const STANDS_BY =
   "This host has another together() than a running host, so it takes over the objects only when that host leaves. Finish the deploy, or give all hosts the same definition.";
@@ -101,13 +104,11 @@ export class Predecessors {
     const { host } = this.#options;
     const leftMs = countdown(host.cluster.core.clock, host.cluster.core.roundTrips.waitMs(NOTICE));
     const shards = shardsWhere((shard) => hasBit(meta.shards, shard));
-    let compared = 0;
     const differsIn = async (shard: number): Promise<boolean> => {
       const keys = await this.#keysOf(pid, shard, leftMs());
-      compared += keys.length;
       return keys.some((key) => shardOrElse(host, key, shard) !== shard);
     };
-    while (shards.length > 0 && compared < SAMPLE.keys && leftMs() > 0)
+    while (shards.length > 0 && leftMs() > 0)
       if ((await Promise.all(shards.splice(0, SAMPLE.shardsAtOnce).map(differsIn))).includes(true))
         return true;
     return false;

@@ -4,8 +4,8 @@ import { type Simulation, simulate } from "../../../../../../src/testing.ts";
 
 type Together = ((key: string | readonly string[]) => string) | undefined;
 
-const byTeam: Together = (key) => `team ${key[0]}`;
-const byPlayer: Together = (key) => `player ${key[1]}`;
+const byTeam: NonNullable<Together> = (key) => `team ${key[0]}`;
+const byPlayer: NonNullable<Together> = (key) => `player ${key[1]}`;
 const CHANGES: [string, Together, Together][] = [
   ["adds", undefined, byTeam],
   ["removes", byTeam, undefined],
@@ -97,6 +97,25 @@ test.each(CHANGES)(
     });
   },
 );
+
+test.each(["17", "38"])("a deploy that spreads only the objects of team %s loses no state", async (large) => {
+  await simulate({
+    seeds: 1,
+    nodes: 1,
+    async workload(sim) {
+      const Old = release(byTeam);
+      const New = release((key) => (key[0] === large ? byPlayer(key) : byTeam(key)));
+      const keys = Array.from({ length: 800 }, (_, index) => [`${index % 40}`, `${index}`]);
+      const old = await startHost(sim, "old", Old);
+      await Promise.all(keys.map((key) => old.object(Old, key).add()));
+      const next = await startHost(sim, "new", New);
+      await sim.sleep(5_000);
+      const team = keys.filter(([name]) => name === large);
+      const points = await Promise.all(team.map((key) => next.object(New, key).add()));
+      expect(points).toEqual(team.map(() => 2));
+    },
+  });
+});
 
 test("states reach their shards after hosts with different together() have served side by side", () =>
   simulate({

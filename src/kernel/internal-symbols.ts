@@ -18,8 +18,8 @@ export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
-/** A method of a node: see `onReconnects`. */
-export const ONCE_RECONNECTED = Symbol.for("rollcall.onceReconnected");
+/** A method of a node: see `onMissedNode`. */
+export const ON_MISSED_NODE = Symbol.for("rollcall.onMissedNode");
 /** A method of a node: see `wentAway` in `api/launch.ts`. */
 export const WENT_AWAY = Symbol.for("rollcall.wentAway");
 
@@ -162,15 +162,12 @@ export function isOffBus(node: object): boolean {
   return (node as { [OFF_BUS]?: () => boolean })[OFF_BUS]?.() ?? false;
 }
 
-/** Calls `run` each time the node is back on the bus, until `signal` aborts. */
-export function onReconnects(node: object, signal: AbortSignal, run: () => void): void {
-  const once = (node as { [ONCE_RECONNECTED]?: (run: () => void) => () => void })[ONCE_RECONNECTED];
-  const onReconnected = (): void => {
-    cancel = once?.(onReconnected);
-    run();
-  };
-  let cancel = once?.(onReconnected);
-  signal.addEventListener("abort", () => cancel?.(), { once: true });
+/** Calls `run` each time another node may have come and gone while this one was off the bus or blocked, until `signal` aborts. */
+export function onMissedNode(node: object, run: () => void, signal: AbortSignal): void {
+  (node as { [ON_MISSED_NODE]?: (run: () => void, signal: AbortSignal) => void })[ON_MISSED_NODE]?.(
+    run,
+    signal,
+  );
 }
 
 /** Returns the services that have an instance on this node whose `ready` check has never succeeded. */

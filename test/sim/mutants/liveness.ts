@@ -151,7 +151,7 @@ export const LIVENESS: readonly Mutant[] = [
   {
     name: "busy node: nonces expire although deadAfterMs is raised",
     edits: [
-      { file: MEMBERSHIP, find: "new Handshake(options.times.deadAfterMs)", replace: "new Handshake()" },
+      { file: MEMBERSHIP, find: "new Handshake(options.times.deadAfterMs,", replace: "new Handshake(0," },
     ],
     detectedBy: [INVARIANT_MEETS],
     seeds: 500,

@@ -255,6 +255,7 @@ export class Cluster {
         if (!this.#hasSubscribers(node)) this.#answer(node, { kind: "noSubscribers" });
         this.#answer(node, { kind: "noResponders", node: node.id });
         break;
+      case "missedNode":
       case "discovered":
       case "fatal":
       case "suspect":

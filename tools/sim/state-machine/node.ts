@@ -396,6 +396,7 @@ export class SimulatedNode implements NetworkEndpoint {
       case "groupEvent":
       case "nodeEvent":
       case "down":
+      case "missedNode":
       case "forgetResolver":
       case "resolverTimedOut":
       case "log":

@@ -1,5 +1,5 @@
 import type { ClusterNode, NodeEvent } from "../../../index.ts";
-import { asInternal, onReconnects } from "../../../kernel/internal-symbols.ts";
+import { asInternal, onMissedNode } from "../../../kernel/internal-symbols.ts";
 import { pause } from "../../../kernel/time/clock.ts";
 import type { Clients } from "../client-admission.ts";
 import { systemClock } from "../clock-and-random.ts";
@@ -19,13 +19,17 @@ const BATCH = { channels: 100, everyMs: 50 } as const;
  */
 export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: AbortSignal): void {
   const untilConnected = () => node.flushed(asInternal({ signal, timeoutMs: Number.POSITIVE_INFINITY }));
+  const recheckLogins = () => void repair(false).catch(() => undefined);
   const due = { logins: false, joins: false };
   let isRunning = false;
 
   async function follow(events: AsyncIterable<NodeEvent>): Promise<void> {
-    for await (const { kind } of events) {
-      if (kind === "gap" || kind === "resync") repair(true).catch(() => undefined);
-      else if (kind === "down") rejoinIfCutOff().catch(() => undefined);
+    for await (const event of events) {
+      if (event.kind === "gap" || event.kind === "resync") repair(true).catch(() => undefined);
+      if (event.kind !== "down") continue;
+      rejoinIfCutOff().catch(() => undefined);
+      // A peer that ends in a split, or crashes, cannot resend its last `disconnect`.
+      if (event.reason.kind !== "nodeDown" || event.reason.cause !== "left") recheckLogins();
     }
   }
 
@@ -60,8 +64,8 @@ export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: Abo
     isRunning = false;
   }
 
-  // A script can start, call `disconnect` and end while this node is off the bus. It then causes no event at all.
-  onReconnects(node, signal, () => void repair(false).catch(() => undefined));
+  // A script can start, call `disconnect` and end while this node is off the bus or blocked. It then causes no event at all.
+  onMissedNode(node, recheckLogins, signal);
   // This and the waits above fail only when the node or the server has stopped.
   follow(node.watchNodes(asInternal({ signal }))).catch(() => undefined);
 }

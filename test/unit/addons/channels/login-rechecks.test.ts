@@ -123,17 +123,50 @@ describe.each<[string, ConnectOptions]>([
     }));
 });
 
-test("a lone server notices a ban by a script that ran while it was off the bus", () =>
-  withServer(async ({ appOn, database, inOutage, open, sim }) => {
-    const eve = await open({ token: () => "eve" });
-    await inOutage(async () => {
-      const script = await sim.start("script");
-      database.banned.add("eve");
-      appOn(script).disconnect("eve");
-      await script.drain();
-    });
-    expect(eve.status()).toBe("refused");
-  }, 1));
+describe.each(["drains", "crashes"])("if the node that bans then %s", (ending) => {
+  async function ban({ appOn, database, sim }: Stage, node: ClusterNode): Promise<void> {
+    database.banned.add("eve");
+    appOn(node).disconnect("eve");
+    if (ending === "drains") await node.drain();
+    else sim.kill(node);
+  }
+
+  test.each<[string, (stage: Stage) => void]>([
+    ["off the bus", ({ sim, web }) => sim.disconnect(web)],
+    ["blocked", ({ sim, web }) => sim.pause(web)],
+  ])("a lone server notices a ban by a script that ran while it was %s", (_, cut) =>
+    withServer(async (stage) => {
+      const { inOutage, open, sim, web } = stage;
+      const ann = await open({ token: () => "ann" });
+      const eve = await open({ token: () => "eve" });
+      const runScript = async () => {
+        await ban(stage, await sim.start("script"));
+        sim.resume(web);
+      };
+      await inOutage(runScript, () => cut(stage), 1_000);
+      expect([eve.status(), ann.changes]).toEqual(["refused", []]);
+    }, 1),
+  );
+
+  test("a server notices a ban from the other side of a split", () =>
+    withServer(async (stage) => {
+      const { admin, inOutage, open, sim, web } = stage;
+      const ann = await open({ token: () => "ann" });
+      const eve = await open({ token: () => "eve" });
+      const split = () => sim.partition([web], [admin]);
+      await inOutage(() => ban(stage, admin), split, 1_000);
+      expect([eve.status(), ann.changes]).toEqual(["refused", []]);
+    }));
+});
+
+test("nodes that start and drain cause no recheck", () =>
+  withServer(async ({ admin, database, open, sim }) => {
+    await open({ token: () => "ann" });
+    await (await sim.start("script")).drain();
+    await admin.drain();
+    await sim.sleep(30_000);
+    expect(database.checkedAtMs).toHaveLength(1);
+  }));
 
 test.each(["2.0.0", "2.2.0"])("a banned client of version %s that sends no new token is closed", (version) =>
   withServer(async ({ database, inOutage, server, sim }) => {

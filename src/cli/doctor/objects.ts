@@ -50,8 +50,8 @@ function checkStore(type: string, hosts: readonly HostView[]): readonly Finding[
     if (request === "check")
       return fail(
         "objects",
-        `The store of type ${type} is unreachable from ${nodes}: ${reason}`,
-        "Start the store, or correct its address, login, permissions or network. Objects work again as soon as it answers.",
+        `The store of type ${type} cannot be used by ${nodes}: ${reason}`,
+        "Correct what that error names. If the store does not answer, start it, or check its address and the network.",
       );
     return fail(
       "objects",

@@ -15,7 +15,7 @@ export interface HostReport {
 }
 
 export interface StoreFailure {
-  /** `check`: the store is unreachable. Otherwise it answers, but the last loads or saves have all failed. */
+  /** `check`: the store is unreachable or refused. Otherwise it answers, but the last loads or saves have all failed. */
   readonly request: "check" | "load" | "save";
   readonly reason: string;
 }

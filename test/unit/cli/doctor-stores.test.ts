@@ -38,7 +38,7 @@ test("the doctor command reports an unreachable object store as a single problem
   await call();
   expect(await findings()).toEqual([
     expect.stringMatching(
-      /^fail: The store of type "counter" is unreachable from a, b: The simulated store refuses\. -> Start the store/,
+      /^fail: The store of type "counter" cannot be used by a, b: The simulated store refuses\. -> Correct what that error names/,
     ),
   ]);
   await shells.run(3_000);
@@ -52,7 +52,7 @@ test("the doctor command detects an unresponsive object store before any object 
   const { findings, store } = await start("hanging");
   store.stall();
   expect(await findings()).toEqual([
-    expect.stringContaining("unreachable from a, b: The store did not answer within 3000 ms."),
+    expect.stringContaining("cannot be used by a, b: The store did not answer within 3000 ms."),
   ]);
 });
 

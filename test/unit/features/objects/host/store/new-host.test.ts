@@ -366,7 +366,7 @@ test("the doctor command and the readiness check report a store that has never a
     'The store of type "counter" has not answered yet.',
   ]);
   const types = await shells.until(objectTypesOf(old, { checkStores: true }));
-  expect(JSON.stringify(checkObjects(types, 1_000))).toContain("unreachable from added: wrong password");
+  expect(JSON.stringify(checkObjects(types, 1_000))).toContain("cannot be used by added: wrong password");
   link.isBroken = false;
   await shells.run(2_500);
   expect((await shells.until(ofAdded.status())).ready).toBe(true);

@@ -1,6 +1,6 @@
 import { DEFAULT_BUS_PORT, embeddedBus } from "../bus/embedded/bus.ts";
 import type { Bus } from "../bus/port.ts";
-import { type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
+import { checkEnvFileEncoding, type EnvVariables, readVariable } from "../kernel/environment/variables.ts";
 import { InvalidArgumentError } from "../kernel/errors/errors.ts";
 import type { NodeOptions } from "../node/options.ts";
 
@@ -19,6 +19,7 @@ const DECLINE_NATS = "If all nodes of the cluster run on this machine, pass bus:
 
 /** @throws InvalidArgumentError if the node would ignore a variable, and so miss its cluster or accept unsigned messages */
 export function checkIgnoredVariables({ bus, secret }: NodeOptions, environment: EnvVariables): void {
+  checkEnvFileEncoding(environment);
   if (bus === undefined && readVariable(environment, "NATS_URL") !== undefined)
     throw missing("bus", `NATS_URL is set, but the option bus is missing. ${USE_VARIABLES} ${DECLINE_NATS}`);
   if (secret === undefined && readVariable(environment, "ROLLCALL_SECRET") !== undefined)

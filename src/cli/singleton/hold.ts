@@ -1,3 +1,4 @@
+import { type EnvVariables, readVariable, withRepairedNames } from "../../kernel/environment/variables.ts";
 import { type Environment, readEnvironment } from "../environment.ts";
 import { CommandError, EXIT } from "../exit-codes.ts";
 import { Interrupts } from "../interrupts.ts";
@@ -70,13 +71,26 @@ export async function runWithName(
     interrupts.removeHandlers();
     const timing = timingOf(environment, flags);
     const reacquires = flags.again === true;
-    const end = await new Singleton({ node, acquire, name, command, ...timing, reacquires, say }).run();
+    const job = { name, command, variables: variablesOfCommand(flags) };
+    const end = await new Singleton({ node, acquire, ...job, ...timing, reacquires, say }).run();
     if (end.isAbrupt) process.exit(end.exitCode);
     return end.exitCode;
   } catch (error) {
     if (interrupts.exitCode !== undefined) return interrupts.exitCode;
     throw error;
   }
+}
+
+/**
+ * A command that was told no bus follows `--nats`, and with it `--cluster`, or it would join a foreign cluster on that bus. Servers
+ * with a login are not passed on, because the login was given only to `rollcall`.
+ */
+function variablesOfCommand({ cluster, nats }: HoldFlags): EnvVariables {
+  const variables = withRepairedNames(process.env);
+  const isSet = (name: string): boolean => readVariable(variables, name) !== undefined;
+  if (nats === undefined || nats.includes("@") || isSet("NATS_URL") || isSet("ROLLCALL_BUS_PORT"))
+    return variables;
+  return { ...variables, NATS_URL: nats, ...(!isSet("ROLLCALL_CLUSTER") && { ROLLCALL_CLUSTER: cluster }) };
 }
 
 /**

@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import { extname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type ClusterNode, NameTakenError, type Process } from "../../index.ts";
+import type { EnvVariables } from "../../kernel/environment/variables.ts";
 import { messageOf } from "../../kernel/errors/errors.ts";
 import type { Now } from "../../kernel/time/clock.ts";
 import { realClock } from "../../kernel/time/real-clock.ts";
@@ -20,6 +21,8 @@ interface SingletonOptions {
   readonly acquire: AcquireName;
   readonly name: string;
   readonly command: readonly string[];
+  /** The command's environment, to which its name and fencing token are added. */
+  readonly variables: EnvVariables;
   readonly times: GuardTimes;
   /** How often the current deadline is sent to the watchdog. */
   readonly beatMs: number;
@@ -158,7 +161,7 @@ export class Singleton {
   }
 
   #spawnWatchdog(): ChildProcess {
-    const { ROLLCALL_FENCING_TOKEN: _, ...environment } = process.env;
+    const { ROLLCALL_FENCING_TOKEN: _, ...environment } = this.#options.variables;
     const token = this.#holding?.token;
     // Drop `--inspect`, because two processes cannot share a debugger port.
     const flags = process.execArgv.filter((flag) => !flag.startsWith("--inspect"));

@@ -96,6 +96,31 @@ test.each<[string, readonly string[], number, string]>([
   expect(ended.stdout + ended.stderr).toContain(words);
 });
 
+test("a job's shell gets a variable whose name had a byte order mark", async () => {
+  const variables = {
+    ROLLCALL_BUS_PORT: String(await freePort()),
+    "\uFEFF# The shop\nSHOP": "marked",
+    "\uFEFFTOWN": "marked",
+    TOWN: "plain",
+  };
+  const ended = await rollcall(["register", "job", "--", "sh", "-c", 'echo "$SHOP $TOWN"'], variables);
+  expect(ended).toMatchObject({ code: 0, stdout: "marked plain\n" });
+});
+
+test("a job without a bus gets --nats and --cluster, but no login", async () => {
+  await using nats = await NatsServer.start();
+  const seenWith = async (url: string, variables = {}): Promise<string> => {
+    const job = ["sh", "-c", 'echo "$NATS_URL|$ROLLCALL_CLUSTER"'];
+    const words = ["--nats", url, "--cluster", "shop", "register", "job", "--", ...job];
+    return (await rollcall(words, { NODE_ENV: "production", ...variables })).stdout.trim();
+  };
+  expect(await seenWith(nats.url)).toBe(`${nats.url}|shop`);
+  expect(await seenWith(nats.url, { ROLLCALL_CLUSTER: "own" })).toBe(`${nats.url}|own`);
+  expect(await seenWith(nats.url, { NATS_URL: "own" })).toBe("own|");
+  expect(await seenWith(nats.url, { ROLLCALL_BUS_PORT: String(await freePort()) })).toBe("|");
+  expect(await seenWith(nats.url.replace("//", "//user:password@"))).toBe("|");
+});
+
 test("the CLI's job runner forwards stdin to its job, and a standby runner exits on Ctrl-C", async () => {
   await using nats = await NatsServer.start();
   const variables = { NATS_URL: nats.url };

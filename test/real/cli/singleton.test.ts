@@ -24,6 +24,7 @@ test("when the CLI restarts a job, the first run's watchdog process does not kil
   };
   const said: string[] = [];
   const end = await new Singleton({
+    variables: process.env,
     node,
     acquire,
     name: "job",

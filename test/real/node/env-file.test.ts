@@ -4,12 +4,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { readEnvironment } from "../../../src/cli/environment.ts";
 import { busFromEnvironment, optionsFromEnvironment, startNode } from "../../../src/index.ts";
 
 const BOM = "\uFEFF";
 
 /** Returns the environment of a program that has read this text with `node --env-file`. */
-async function environmentOf(text: string, env = {}): Promise<Record<string, string>> {
+async function environmentOf(text: string | Buffer, env = {}): Promise<Record<string, string>> {
   const folder = await mkdtemp(join(tmpdir(), "rollcall-env-file-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   await writeFile(join(folder, ".env"), text);
@@ -33,6 +34,18 @@ test("a marked variable does not count as a comment, or against the environment"
   expect(optionsFromEnvironment(commented).cluster).toBe("default");
   const overridden = await environmentOf(`${BOM}ROLLCALL_CLUSTER=shop\n`, { ROLLCALL_CLUSTER: "staging" });
   expect(optionsFromEnvironment(overridden).cluster).toBe("staging");
+});
+
+test.each(["little", "big"])("an env file in %s-endian UTF-16 is refused", async (order) => {
+  const bytes = Buffer.from(`${BOM}ROLLCALL_CLUSTER=shop\r\n`, "utf16le");
+  const environment = await environmentOf(order === "big" ? bytes.swap16() : bytes);
+  const refusal = /UTF-16.* Save it as UTF-8/;
+  expect(() => optionsFromEnvironment(environment)).toThrow(refusal);
+  expect(() => readEnvironment(environment)).toThrow(refusal);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  for (const [name, value] of Object.entries(environment)) vi.stubEnv(name, value);
+  const signal = AbortSignal.abort(new Error("accepted"));
+  await expect(startNode({ cluster: "shop", signal })).rejects.toThrow(refusal);
 });
 
 test("busFromEnvironment ignores a marked secret, like any other", async () => {

@@ -49,7 +49,7 @@ export class PreparedStatements {
 }
 
 /** A pooler such as PgBouncer may change the server process between statements, so it makes up the process id at login. */
-async function isBehindPooler(client: Client): Promise<boolean> {
+export async function isBehindPooler(client: Client): Promise<boolean> {
   const text = "SELECT 1 WHERE pg_backend_pid()::text = $1";
   return rowsOf(await client.query({ text, values: [String(client.processID)] })).length === 0;
 }

@@ -41,12 +41,17 @@ const ITEM_BYTES = 48;
  * the changes of other claims. Otherwise waiters that come and go on one name would need a request each, and delay all other names.
  */
 export class NameRequestQueue {
+  readonly #maxItems: number;
   #batches: Batch[] = [];
   #latestOfKind: { [Kind in NamesKind]?: Batch | undefined } = {};
   /** The latest batch that changes each name, and each claim. Complete only while there are several batches to keep in order. */
   #latestChange = new HashTable<string | number, Batch>();
   #lastNumber = 0;
   #wasOldestTaken = false;
+
+  constructor(maxItems = ITEMS_PER_REQUEST) {
+    this.#maxItems = maxItems;
+  }
 
   /** The number of batches. */
   get size(): number {
@@ -61,7 +66,7 @@ export class NameRequestQueue {
   add(kind: NamesKind, queued: QueuedItem, nowMs: number): void {
     const { item } = queued;
     const bytes = ITEM_BYTES + Buffer.byteLength(item.name) + ("value" in item ? item.value.length : 0);
-    const maxItems = kind === "read" ? READS_PER_REQUEST : ITEMS_PER_REQUEST;
+    const maxItems = kind === "read" ? Math.min(READS_PER_REQUEST, this.#maxItems) : this.#maxItems;
     let batch = this.#latestOfKind[kind];
     if (batch !== undefined && (batch.items.length >= maxItems || batch.bytes + bytes > BYTES_PER_REQUEST))
       batch = undefined;

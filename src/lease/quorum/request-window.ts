@@ -10,7 +10,7 @@ interface WindowHooks {
 /** Decides when the queued requests about names go to one server, so that a burst waits on its own node. */
 export class RequestWindow {
   /** Emptied when the session or the connection ends. */
-  readonly queue = new NameRequestQueue();
+  readonly queue: NameRequestQueue;
   readonly #core: QuorumCore;
   readonly #server: number;
   readonly #hooks: WindowHooks;
@@ -21,6 +21,7 @@ export class RequestWindow {
   #pausedUntilMs = 0;
 
   constructor(core: QuorumCore, server: number, hooks: WindowHooks) {
+    this.queue = new NameRequestQueue(core.itemsPerRequest);
     this.#core = core;
     this.#server = server;
     this.#hooks = hooks;

@@ -1,0 +1,149 @@
+import { CLOCK_MS, NAMESPACE_LOCK, ofSession, STATE } from "./fragments.ts";
+import { NAMES_PER_CALL, SWEEP_MS } from "./limits.ts";
+
+/** The version of the procedure's arguments and answer. Incremented for changes that older nodes cannot handle. */
+export const LAYOUT = 1;
+
+/** Plans are kept, and one that was made for a small table must still use the index when the table has grown. */
+const SETTINGS = `SET enable_seqscan = off
+SET enable_bitmapscan = off
+SET enable_sort = off
+SET jit = off
+SET plan_cache_mode = force_generic_plan
+SET lock_timeout = 0`;
+
+/** Executes one node's requests in order. An item's `slot` is the position of its name in `keys`. */
+export const CALL_ROUTINES = `
+-- The usual call, which runs beside others: it locks only its names, and does not change the state.
+-- Returns NULL if the state must be advanced first, or a request needs it changed. The caller then rolls back.
+CREATE OR REPLACE FUNCTION rollcall_lease_run_shared(space text, given jsonb, keys text[], requests jsonb)
+RETURNS text LANGUAGE plpgsql
+${SETTINGS}
+AS $$
+DECLARE
+  clock_ms bigint;
+  floor bigint;
+  sweep_at_ms bigint;
+  request jsonb;
+  kind text;
+  session text;
+  replies text[];
+BEGIN
+  -- A call without requests must write, so that it fails on a read-only server.
+  IF cardinality(keys) > ${NAMES_PER_CALL} OR requests = '[]' THEN
+    RETURN NULL;
+  END IF;
+  PERFORM pg_advisory_xact_lock_shared(${NAMESPACE_LOCK});
+  -- All calls lock their names in this order, so they cannot wait for each other in a cycle.
+  PERFORM pg_advisory_xact_lock(hash) FROM (SELECT hashtextextended(unnest(keys), 0) ORDER BY 1) AS sorted (hash);
+  clock_ms := ${CLOCK_MS};
+  SELECT max_token, sweep_ms + ${SWEEP_MS.written}
+  INTO floor, sweep_at_ms
+  FROM ${STATE} AS state
+  WHERE is_intact AND settings = given AND clock_ms >= now_ms AND clock_ms < valid_until_ms
+    AND EXISTS (SELECT FROM rollcall_lease WHERE key = space);
+  IF NOT FOUND THEN
+    RETURN NULL;
+  END IF;
+
+  FOR position IN 0 .. jsonb_array_length(requests) - 1 LOOP
+    request := requests -> position;
+    kind := request ->> 'kind';
+    session := request ->> 'session';
+    IF kind NOT IN ('acquire', 'release', 'read', 'renew') THEN
+      RETURN NULL;
+    ELSIF (request -> 'connection')::bigint IS DISTINCT FROM ${ofSession("connection")} THEN
+      RETURN NULL;
+    ELSIF kind = 'renew' THEN
+      UPDATE rollcall_lease_session
+      SET expires_ms = greatest(expires_ms, clock_ms + (given -> 'ttlMs')::bigint)
+      WHERE ctid = ${ofSession("ctid")};
+      replies := replies || format('{"kind":"kept","serverMs":%s,"maxToken":%s}', clock_ms, floor);
+    ELSE
+      replies := replies || rollcall_lease_run_items(space, floor, sweep_at_ms, keys, kind, session, request -> 'items');
+    END IF;
+  END LOOP;
+  RETURN format('{"nowMs":%s,"replies":[%s]}', clock_ms, array_to_string(replies, ','));
+END $$;
+
+-- Any call. It locks the whole namespace, and advances its state.
+CREATE OR REPLACE FUNCTION rollcall_lease_run_exclusive(space text, given jsonb, keys text[], requests jsonb)
+RETURNS text LANGUAGE plpgsql
+${SETTINGS}
+AS $$
+DECLARE
+  clock_ms bigint;
+  previous rollcall_lease_state;
+  state rollcall_lease_state;
+  has_forgotten boolean;
+  request jsonb;
+  kind text;
+  session text;
+  sweep_at_ms bigint;
+  admitted record;
+  stored record;
+  replies text[] := '{}';
+BEGIN
+  PERFORM pg_advisory_xact_lock(${NAMESPACE_LOCK});
+  clock_ms := ${CLOCK_MS};
+  SELECT * INTO previous FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1;
+  IF NOT FOUND THEN
+    previous := (space, 0, NULL, NULL, clock_ms, 0, 0, true, 0, 0, NULL, NULL);
+  END IF;
+  IF previous.settings <> given
+    AND EXISTS (SELECT FROM rollcall_lease_session WHERE namespace = space AND expires_ms > clock_ms)
+  THEN
+    RETURN jsonb_build_object('theirs', previous.settings::text);
+  END IF;
+
+  -- A crash or a failover has emptied the unlogged tables. A state from a dump was written by another transaction than it says.
+  INSERT INTO rollcall_lease (key, version) VALUES (space, 0) ON CONFLICT DO NOTHING;
+  has_forgotten := FOUND OR NOT EXISTS (SELECT FROM ${STATE} AS newest WHERE is_intact);
+  state := rollcall_lease_advance_state(previous, given, has_forgotten, clock_ms);
+  state := rollcall_lease_sweep_names(state, previous.sweep_ms);
+  sweep_at_ms := state.sweep_ms + ${SWEEP_MS.written};
+
+  FOR request IN SELECT jsonb_array_elements(requests) LOOP
+    admitted := rollcall_lease_admit_request(state, given, request);
+    state := admitted.state;
+    kind := request ->> 'kind';
+    session := request ->> 'session';
+    IF admitted.reply IS NOT NULL THEN
+      replies := replies || admitted.reply::text;
+    ELSIF kind IN ('confirm', 'attach') THEN
+      stored := rollcall_lease_apply_rules(space, state.max_token, sweep_at_ms, keys, kind, session, request -> 'items', 0);
+      state.max_token := greatest(state.max_token, stored.highest_token);
+      replies := replies || format('{"kind":"confirmed","items":[%s]}', array_to_string(stored.results, ','));
+    ELSE
+      replies := replies
+        || rollcall_lease_run_items(space, state.max_token, sweep_at_ms, keys, kind, session, request -> 'items');
+    END IF;
+  END LOOP;
+  PERFORM rollcall_lease_save_state(previous, state);
+  RETURN format('{"nowMs":%s,"replies":[%s]}', clock_ms, array_to_string(replies, ','));
+END $$;
+
+-- What nodes call. It commits before it answers, so a client that stops reading holds no lock.
+-- "layout" is a text, so that calls still prefer this procedure if the SQL of 0.10.0 runs again and adds its own.
+CREATE OR REPLACE PROCEDURE rollcall_lease_call(
+  layout text, schema text, space text, settings jsonb, keys text[], requests jsonb, INOUT answer text
+) LANGUAGE plpgsql AS $$
+BEGIN
+  IF layout <> '${LAYOUT}' THEN
+    RAISE 'The lease tables have layout ${LAYOUT}, and this version of Rollcall needs layout %', layout;
+  END IF;
+  -- At a stricter level, the snapshot would be from before the wait for a lock. Only a new transaction can change the level.
+  IF current_setting('transaction_isolation') <> 'read committed' THEN
+    COMMIT;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+  END IF;
+  answer := pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true);
+  answer := rollcall_lease_run_shared(space, settings, keys, requests);
+  IF answer IS NULL THEN
+    ROLLBACK AND CHAIN;
+    PERFORM pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true);
+    answer := rollcall_lease_run_exclusive(space, settings, keys, requests);
+  END IF;
+  COMMIT;
+END $$;
+`;

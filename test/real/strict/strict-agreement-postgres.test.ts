@@ -38,7 +38,7 @@ test.concurrent.for<[string, string, () => string, PostgresLeasesOptions?]>([
     "NAME_TAKEN",
     () => `${postgres.url.replace("postgres:", "postgresql:")}?application_name=b`,
   ],
-  ["the table's full name", "NAME_TAKEN", () => postgres.url, { table: "public.rollcall_lease" }],
+  ["the table's full name", "NAME_TAKEN", () => postgres.url, { table: "rollcall.rollcall_lease" }],
   ["PgBouncer", "NAME_TAKEN", () => bouncer.url],
 ])("a second node with %s gets %s for a held name", async ([, code, url, options], { expect }) => {
   clusters += 1;

@@ -74,6 +74,29 @@ export class PostgresServer extends ServerProcess {
     await eventually(() => pid === undefined || !isRunning(pid));
   }
 
+  /** Like `pg_ctl restart -m fast`. */
+  async restartCleanly(): Promise<void> {
+    this.signal("SIGINT");
+    await this.run();
+  }
+
+  /** Kills one backend. The server then ends all others and recovers as after a crash, but keeps its start time. */
+  async crashBackend(): Promise<void> {
+    const client = new Client({ connectionString: this.url }).on("error", () => undefined);
+    const witness = new Client({ connectionString: this.url });
+    const hasEnded = new Promise((resolve) => witness.on("error", resolve));
+    await Promise.all([client.connect(), witness.connect()]);
+    process.kill((await client.query("SELECT pg_backend_pid() AS pid")).rows[0].pid, "SIGKILL");
+    await hasEnded;
+    await eventually(() => this.answers());
+  }
+
+  /** Returns the output of `pg_dump`, as statements that any client can run. */
+  async dump(url: string, ...options: string[]): Promise<string> {
+    const { stdout } = await run(programOf("pg_dump"), ["--inserts", ...options, url]);
+    return stdout.replaceAll(/^\\(un)?restrict .*$/gm, "");
+  }
+
   override async [Symbol.asyncDispose](): Promise<void> {
     await this.stop();
     await super[Symbol.asyncDispose]();

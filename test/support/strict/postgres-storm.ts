@@ -33,6 +33,8 @@ export class PostgresStorm implements LeaseFixture, NodeStormFixture {
       await this.#pause(-0.6, 1.4, random);
       await this.#primary.run();
     },
+    "clean restart": () => this.#primary.restartCleanly(),
+    "backend killed": () => this.#primary.crashBackend(),
     "connections terminated": async (random) => {
       for (let round = 0; round < 5; round += 1) {
         await this.#primary.ask(

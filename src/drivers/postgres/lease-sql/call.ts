@@ -84,6 +84,8 @@ DECLARE
   stored record;
   replies text[] := '{}';
 BEGIN
+  -- This fails on a standby, with a clearer error than its unlogged tables would give.
+  PERFORM txid_current();
   PERFORM pg_advisory_xact_lock(${NAMESPACE_LOCK});
   clock_ms := ${CLOCK_MS};
   SELECT * INTO previous FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1;

@@ -1,25 +1,23 @@
 import { execFile } from "node:child_process";
 import { type LookupFunction, Socket } from "node:net";
 import { promisify } from "node:util";
-import { Client, Pool } from "pg";
+import { Pool } from "pg";
 import { afterAll, assert, beforeAll, expect, onTestFinished, test } from "vitest";
-import { embeddedBus, startNode } from "../../../../src/index.ts";
 import {
-  type LeaseStore,
   postgresLeases,
   postgresLeasesSql,
   postgresObjects,
   postgresObjectsSql,
 } from "../../../../src/postgres.ts";
-import { SessionClient } from "../../../contract/lease/session-client.ts";
+import { VALUE } from "../../../contract/lease/session-client.ts";
 import { idOf } from "../../../contract/objects-store/fixture.ts";
 import { programOf } from "../../../programs/program.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
-import { LeasePeer } from "../../../support/strict/lease-peer.ts";
 import { LONG_TTL_MS } from "../../../support/strict/ttl.ts";
+import { connect, member, peerOf, refusalOf, start } from "./lease-clients.ts";
 
 /** For tests that wait out a guard period. They need no lease to last. */
 const BRIEF = { ttlMs: 2_000 };
@@ -40,48 +38,10 @@ async function newDatabase(): Promise<string> {
   return server.url.replace(/postgres$/, `leases_${databases}`);
 }
 
-async function connect(url: string): Promise<Client> {
-  const client = new Client(url).on("error", () => undefined);
-  await client.connect();
-  onTestFinished(() => client.end());
-  return client;
-}
-
 async function proxied(): Promise<{ proxy: TcpProxy; url: string }> {
   const proxy = await TcpProxy.start(server.port);
   onTestFinished(() => proxy[Symbol.asyncDispose]());
   return { proxy, url: server.url.replace(`${server.port}`, `${proxy.port}`) };
-}
-
-async function start(cluster: string, leases: LeaseStore) {
-  const node = await startNode({ cluster, leases, bus: embeddedBus({ port: await freePort() }) });
-  onTestFinished(() => node.stop());
-  const token = () => node.strictNames.withLock("job", (lock) => lock.token, { timeoutMs: 60_000 });
-  return { node, token };
-}
-
-function peerOf(store: LeaseStore, name = "peer"): LeasePeer {
-  const peer = new LeasePeer(store, name);
-  onTestFinished(() => peer.close());
-  return peer;
-}
-
-/** Opens a session, and initializes the namespace if it is new. */
-async function member(store: LeaseStore, name: string): Promise<SessionClient> {
-  const peer = peerOf(store, name);
-  const status = await peer.askWithRetry(0, { kind: "status" });
-  if (status.kind === "guarded")
-    await peer.ask(0, { kind: "recover", guard: status.guard, floor: 1, first: true });
-  const client = new SessionClient(peer, 0);
-  expect(await client.open()).toMatchObject({ kind: "kept" });
-  return client;
-}
-
-async function refusalOf(store: LeaseStore): Promise<string | undefined> {
-  const peer = peerOf(store);
-  await eventually(() => peer.warnings.length > 0 || peer.isConnected(0));
-  await peer.close();
-  return peer.warnings[0];
 }
 
 test("an empty database counts as unused only for as long as its server has been up", async () => {
@@ -201,6 +161,95 @@ test("concurrent nodes get one grant for each name at any default isolation leve
   }
 });
 
+test("a lock does not wait for a call about another name", async () => {
+  const url = await newDatabase();
+  const store = postgresLeases(url, { ttlMs: 600_000 });
+  const [stuck, other, admin] = [await member(store, "a"), await member(store, "b"), await connect(url)];
+  // Put off the next advance of the state, which does wait for all calls.
+  await admin.query(`UPDATE rollcall_lease_state
+    SET valid_until_ms = now_ms + 60000, run = tableoid || ' ' || txid_current() % 4294967296`);
+  await admin.query("SELECT pg_advisory_lock(hashtextextended('default/x', 0))");
+  const waiting = stuck.take("x");
+  await eventually(async () => (await server.ask("SELECT FROM pg_locks WHERE NOT granted")).length > 0);
+  await Promise.all([other.take("y"), other.take("z"), other.renew()]);
+  await other.release("y");
+  await admin.query("SELECT pg_advisory_unlock_all()");
+  await waiting;
+});
+
+test("locks go on while commits wait for a replica that is gone", async () => {
+  await using primary = await PostgresServer.start();
+  const holder = await member(postgresLeases(primary.url, LONG), "a");
+  await primary.ask("ALTER SYSTEM SET synchronous_standby_names = 'gone'");
+  await primary.ask("SELECT pg_reload_conf()");
+  const writer = await connect(primary.url);
+  await eventually(async () => {
+    void writer
+      .query("CREATE TABLE IF NOT EXISTS waits (id int); INSERT INTO waits VALUES (1)")
+      .catch(() => {});
+    return (await primary.ask("SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'")).length > 0;
+  });
+  const other = await member(postgresLeases(primary.url, LONG), "b");
+  await holder.take("x", { ticket: 0 });
+  expect(await other.acquire("x", { ticket: 0 })).toMatchObject({ kind: "held" });
+  expect(await holder.release("x")).toBe(other.id);
+  expect(await holder.renew()).toMatchObject({ kind: "kept" });
+  await Promise.all([holder.peer.close(), other.peer.close()]);
+});
+
+test("overlapping bursts in opposite orders grant each name once", async () => {
+  const store = postgresLeases(await newDatabase(), LONG);
+  const members = await Promise.all(["a", "b", "c", "d"].map((name) => member(store, name)));
+  // The larger size locks the whole namespace.
+  for (const [round, length] of [30, 30, 30, 200, 30, 30].entries()) {
+    const names = Array.from({ length }, (_, index) => `${round} ${index}`);
+    const replies = members.map(async (each, index) => {
+      const ordered = index % 2 === 0 ? names : names.toReversed();
+      const items = ordered.map((name, claim) => ({ name, claim, proposal: 1, ticket: 0, value: VALUE }));
+      const reply = await each.ask("acquire", { items });
+      assert(reply.kind === "acquired");
+      return ordered.filter((_, at) => reply.items[at]?.kind === "granted");
+    });
+    expect((await Promise.all(replies)).flat().sort()).toEqual(names.toSorted());
+  }
+  expect(members.flatMap(({ peer }) => peer.warnings)).toEqual([]);
+});
+
+test("new lease tables avoid the schema public if the user may create another", async () => {
+  const schemasIn = (url: string) =>
+    server.ask("SELECT schemaname FROM pg_tables WHERE tablename = 'rollcall_lease'", [], url);
+  const [owned, limited] = [await newDatabase(), await newDatabase()];
+  await server.ask("CREATE ROLE limited LOGIN; GRANT CREATE ON SCHEMA public TO limited", [], limited);
+  await member(postgresLeases(owned, LONG), "a");
+  expect(await schemasIn(owned)).toEqual([{ schemaname: "rollcall" }]);
+  const holder = await member(postgresLeases(limited.replace("rollcall@", "limited@"), LONG), "a");
+  await holder.take("x");
+  // Existing tables stay where they are, also for a user who could do better.
+  await server.ask(postgresLeasesSql(), [], limited);
+  expect(await (await member(postgresLeases(limited, LONG), "b")).acquire("x")).toMatchObject({
+    kind: "held",
+  });
+  expect(await schemasIn(limited)).toEqual([{ schemaname: "public" }]);
+});
+
+test("only a user with a schema of its own gets lease tables of its own", async () => {
+  const url = await newDatabase();
+  await (await member(postgresLeases(url, LONG), "a")).take("x");
+  const roles = "CREATE ROLE blog LOGIN; CREATE SCHEMA AUTHORIZATION blog; CREATE ROLE ungranted LOGIN";
+  await server.ask(`${roles}; GRANT CREATE ON SCHEMA public TO ungranted`, [], url);
+  await (await member(postgresLeases(url.replace("rollcall@", "blog@"), LONG), "b")).take("x");
+  expect(await refusalOf(postgresLeases(url.replace("rollcall@", "ungranted@"), LONG))).toContain(
+    "grant this user",
+  );
+});
+
+test("the SQL for leases leaves a migration's settings alone, and has no question mark", async () => {
+  const admin = await connect(await newDatabase());
+  await admin.query(`BEGIN; SET LOCAL search_path = public; ${postgresLeasesSql()}`);
+  expect((await admin.query("SHOW search_path")).rows).toEqual([{ search_path: "public" }]);
+  expect(postgresLeasesSql()).not.toContain("?");
+});
+
 test("a promoted standby that lacks the last grants waits, and then gives higher tokens", async () => {
   const { proxy, url } = await proxied();
   const old = await start("promoted", postgresLeases(url, BRIEF));
@@ -229,17 +278,6 @@ test("a promoted standby that lacks the last grants waits, and then gives higher
   await next.node.stop();
 });
 
-test("tables that are restored from a dump start a guard period without a restart", async () => {
-  const url = await newDatabase();
-  const [admin, holder] = [await connect(url), await member(postgresLeases(url, LONG), "a")];
-  await admin.query("CREATE TEMP TABLE dumped AS TABLE rollcall_lease_state");
-  await holder.take("x");
-  await admin.query(`DROP SCHEMA public CASCADE; CREATE SCHEMA public; ${postgresLeasesSql()}
-    INSERT INTO rollcall_lease_state TABLE dumped`);
-  const status = await holder.peer.askWithRetry(0, { kind: "status" });
-  expect(status).toMatchObject({ kind: "guarded", needsFloor: true, empty: false });
-});
-
 test("a user who may create nothing runs on the tables of a migration", async () => {
   const url = await newDatabase();
   const admin = await connect(url);
@@ -264,11 +302,13 @@ test("the name of the lease table stays text", async () => {
   const name = `a$$'"; --\n$1 \\`;
   const table = `"${name.replaceAll('"', '""')}"`;
   await (await member(postgresLeases(server.url, { ...LONG, table }), "a")).take("x");
-  expect(await server.ask(`SELECT key FROM ${table}`)).toEqual([{ key: "default/x" }]);
+  expect(await server.ask(`SELECT key FROM rollcall.${table} WHERE holder IS NOT NULL`)).toEqual([
+    { key: "default/x" },
+  ]);
 });
 
 test("tables of another layout are refused", async () => {
-  await server.ask(postgresLeasesSql({ table: "later" }).replace("layout <> 1", "layout <> 2"));
+  await server.ask(postgresLeasesSql({ table: "later" }).replace("layout <> '1'", "layout <> '2'"));
   expect(await refusalOf(postgresLeases(server.url, { table: "later" }))).toContain("needs layout 1");
 });
 
@@ -287,18 +327,25 @@ test("lease settings can change once no session is left, and tokens keep rising"
 test("the rows of released names and of ended sessions are swept", async () => {
   const store = postgresLeases(server.url, { ...LONG, table: "swept" });
   const [stays, leaves] = [await member(store, "a"), await member(store, "b")];
-  await Promise.all([stays.take("held"), stays.take("released"), leaves.take("abandoned")]);
+  const released = await stays.take("released", { proposal: 5_000 });
+  await Promise.all([stays.take("held"), leaves.take("abandoned")]);
   await Promise.all([stays.release("released"), leaves.ask("close", {})]);
   // Make every row due with the next request.
-  await server.ask("UPDATE swept SET sweep_ms = (SELECT sweep_ms + 1 FROM swept_state)");
-  await server.ask("UPDATE swept_state SET now_ms = now_ms - 1");
+  await server.ask(
+    "UPDATE swept SET sweep_ms = (SELECT sweep_ms + 1 FROM swept_state) WHERE namespace IS NOT NULL",
+  );
+  await server.ask(`UPDATE swept_state
+    SET now_ms = now_ms - 1, valid_until_ms = now_ms, run = tableoid || ' ' || txid_current() % 4294967296`);
   await stays.renew();
-  expect(await server.ask("SELECT key FROM swept")).toEqual([{ key: "default/held" }]);
+  expect(await server.ask("SELECT key FROM swept WHERE namespace IS NOT NULL")).toEqual([
+    { key: "default/held" },
+  ]);
   expect(await server.ask("SELECT id FROM swept_session, swept_state")).toEqual([{ id: stays.id }]);
   const [{ due } = {}] = await server.ask(
-    "SELECT swept.sweep_ms > state.sweep_ms AS due FROM swept, swept_state AS state",
+    "SELECT swept.sweep_ms > state.sweep_ms AS due FROM swept, swept_state AS state WHERE holder IS NOT NULL",
   );
   expect(due).toBe(true);
+  expect(await stays.take("released")).toBeGreaterThan(released);
 });
 
 test("beside an old snapshot, a lock reads none of its earlier rows", async () => {
@@ -316,26 +363,11 @@ test("beside an old snapshot, a lock reads none of its earlier rows", async () =
   const sql =
     "SELECT sum(idx_scan)::int AS scans, sum(idx_tup_read)::int AS rows FROM pg_stat_user_indexes WHERE indexrelname = 'rollcall_lease_pkey'";
   const read = async () => (await observer.query(sql)).rows[0];
-  await eventually(async () => (await read()).scans >= 4 * rounds - 1);
+  await eventually(async () => (await read()).scans >= 2 * rounds);
   expect((await read()).rows).toBeLessThanOrEqual(4 * rounds);
 });
 
 test("a program that stops its node and ends its pool exits by itself", async () => {
   const words = [programOf(new URL("leases-program.ts", import.meta.url)), server.url, `${await freePort()}`];
   expect((await promisify(execFile)(process.execPath, words)).stdout).toContain("locked");
-});
-
-// This test is last, because after a recovery a new namespace waits out a guard period.
-test("after an immediate restart, old leases are waited out and tokens rise", async () => {
-  const { node, token } = await start("restart", postgresLeases(server.url, BRIEF));
-  const before = await token();
-  const holder = await member(postgresLeases(server.url, { ...LONG, namespace: "long" }), "a");
-  await server.stop();
-  await server.run();
-  const reply = await holder.peer.askWithRetry(0, { kind: "renew", session: holder.id, connection: 2 });
-  assert(reply.kind === "guarded");
-  expect(reply).toMatchObject({ needsFloor: true, empty: false });
-  expect(reply.waitMs).toBeGreaterThan(LONG_TTL_MS / 2);
-  await eventually(() => node.stats().leases.reached === 1);
-  expect(await token()).toBeGreaterThan(before);
 });

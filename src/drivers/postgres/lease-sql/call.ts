@@ -8,6 +8,8 @@ export const LAYOUT = 1;
 const SETTINGS = `SET enable_seqscan = off
 SET enable_bitmapscan = off
 SET enable_sort = off
+SET enable_hashjoin = off
+SET enable_mergejoin = off
 SET jit = off
 SET plan_cache_mode = force_generic_plan
 SET lock_timeout = 0`;
@@ -113,7 +115,10 @@ BEGIN
     IF admitted.reply IS NOT NULL THEN
       replies := replies || admitted.reply::text;
     ELSIF kind IN ('confirm', 'attach') THEN
-      stored := rollcall_lease_apply_rules(space, state.max_token, sweep_at_ms, keys, kind, session, request -> 'items', 0);
+      stored := rollcall_lease_apply_rules(
+        space, state.max_token, sweep_at_ms, keys, kind, session, request -> 'items',
+        array_fill(NULL::text, ARRAY[jsonb_array_length(request -> 'items')])
+      );
       state.max_token := greatest(state.max_token, stored.highest_token);
       replies := replies || format('{"kind":"confirmed","items":[%s]}', array_to_string(stored.results, ','));
     ELSE

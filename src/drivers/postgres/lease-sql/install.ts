@@ -1,11 +1,12 @@
 import { literal, OWN_SCHEMA, SCHEMA_FOR_NEW_TABLE, tablesNamed } from "../schemas.ts";
 import { CREATION_LOCK, quoted, type Table } from "../tables.ts";
 import { CALL_ROUTINES } from "./call.ts";
+import { ITEMS_FUNCTION } from "./items.ts";
 import { NAME_FUNCTIONS } from "./names.ts";
+import { ONE_NAME_PROCEDURES } from "./one-name.ts";
 import { QUEUE_FUNCTIONS } from "./queue.ts";
 import { STATE_FUNCTIONS } from "./state.ts";
 import { CREATE_TABLES } from "./tables.ts";
-import { BATCH_FUNCTION, ONE_NAME_PROCEDURES } from "./uncontended.ts";
 import { REPLACE_ROUTINES, UPGRADE_TABLES } from "./upgrade.ts";
 import { VOTE_FUNCTIONS } from "./votes.ts";
 
@@ -13,7 +14,7 @@ const ROUTINES = [
   QUEUE_FUNCTIONS,
   VOTE_FUNCTIONS,
   NAME_FUNCTIONS,
-  BATCH_FUNCTION,
+  ITEMS_FUNCTION,
   STATE_FUNCTIONS,
   CALL_ROUTINES,
   ONE_NAME_PROCEDURES,

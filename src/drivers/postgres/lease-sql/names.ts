@@ -2,15 +2,17 @@ import { CLOCK_MS, ofSession } from "./fragments.ts";
 
 /** Executes any items of a request on the table of names. The caller has locked these names, or the whole namespace. */
 export const NAME_FUNCTIONS = `
--- Loads the names of the items from "first" on, applies all rules in memory, and stores what has changed. So a long queue is
+-- Loads the names of the items without a result, applies all rules in memory, and stores what has changed. So a long queue is
 -- rewritten only once. "highest_token" is set by "confirm" and "attach", which may lower a name's own token.
 CREATE OR REPLACE FUNCTION rollcall_lease_apply_rules(
-  space text, floor bigint, sweep_at_ms bigint, keys text[], kind text, session text, items jsonb, first int,
-  OUT results text[], OUT highest_token bigint
+  space text, floor bigint, sweep_at_ms bigint, keys text[], kind text, session text, items jsonb,
+  INOUT results text[], OUT highest_token bigint
 ) LANGUAGE plpgsql AS $$
 DECLARE
   -- One time serves all requests of a call. It may be a little early, which affects only the queue and the waiters' timers.
   now_ms bigint := floor(date_part('epoch', statement_timestamp()) * 1000);
+  places int[] := array_positions(results, NULL);
+  place int;
   stored rollcall_lease[];
   entries rollcall_lease[];
   entry rollcall_lease;
@@ -22,8 +24,8 @@ DECLARE
   item jsonb;
   done record;
 BEGIN
-  FOR position IN first .. jsonb_array_length(items) - 1 LOOP
-    slot := items -> position -> 'slot';
+  FOREACH place IN ARRAY places LOOP
+    slot := items -> (place - 1) -> 'slot';
     CONTINUE WHEN slot = ANY (slots);
     SELECT * INTO entry FROM rollcall_lease WHERE key = keys[slot] ORDER BY version DESC LIMIT 1;
     IF NOT FOUND THEN
@@ -40,12 +42,12 @@ BEGIN
   FROM (SELECT DISTINCT unnest(sessions || session)) AS mentioned (wanted),
     LATERAL ${ofSession("id, expires_ms", "wanted")} AS newest;
 
-  FOR position IN first .. jsonb_array_length(items) - 1 LOOP
-    item := items -> position;
+  FOREACH place IN ARRAY places LOOP
+    item := items -> (place - 1);
     slot := item -> 'slot';
     entry := rollcall_lease_remove_dead(entries[slot], live);
     IF kind = 'read' THEN
-      results := results || rollcall_lease_read_vote(entry, expiries, now_ms)::text;
+      results[place] := rollcall_lease_read_vote(entry, expiries, now_ms)::text;
       CONTINUE;
     ELSIF kind = 'acquire' THEN
       done := rollcall_lease_grant_vote(entry, session, item, floor, expiries, now_ms);
@@ -56,7 +58,7 @@ BEGIN
       highest_token := greatest(highest_token, entry.token, (done.entry).token);
     END IF;
     entries[slot] := done.entry;
-    results := results || done.result::text;
+    results[place] := done.result::text;
   END LOOP;
 
   FOREACH slot IN ARRAY slots LOOP

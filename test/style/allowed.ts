@@ -65,6 +65,11 @@ export const ALLOWED: readonly Allowance[] = [
   ...allow("src/addons/nats/queue-group.ts", ["randomBytes"], "a reply subject that no other probe has"),
   ...allow("src/bus/embedded/handshake.ts", ["randomBytes"], "nonces, which a seed must not predict"),
   ...allow("src/bus/embedded/key.ts", ["randomBytes"], "a key, which a seed must not predict"),
+  ...allow(
+    "src/drivers/postgres/login.ts",
+    ["randomBytes"],
+    "a job for the thread pool, with an unused result",
+  ),
   ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow(
     "test/unit/features/services/types.test.ts",

@@ -1,6 +1,7 @@
 import type { PoolClient, QueryConfig } from "pg";
 import { realClock } from "../../kernel/time/real-clock.ts";
-import { AS_TEXT, cancel, type Statement, socketOf } from "./connections.ts";
+import { AS_TEXT, cancel, type Statement } from "./connections.ts";
+import { socketOf } from "./login.ts";
 import { finishSetup } from "./own-pool.ts";
 import { isBehindPooler } from "./prepared.ts";
 
@@ -48,7 +49,11 @@ export class LeaseConnection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#cancelTimer?.();
-    const release = () => this.#client.release(true);
+    const release = (): void => {
+      // A silent server never confirms the end, which must not keep the program alive.
+      socketOf(this.#client)?.unref?.();
+      this.#client.release(true);
+    };
     if (this.#reject === undefined) release();
     else void cancel(this.#client).then(release);
     this.#reject?.(reason);

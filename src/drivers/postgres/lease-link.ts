@@ -1,16 +1,14 @@
 import type { Pool } from "pg";
-import { withoutHostName } from "../../clients/options.ts";
-import { messageOf } from "../../kernel/errors/errors.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
 import type { LeaseLinks } from "../../lease/port.ts";
 import type { LeaseReply, LeaseRequest } from "../../lease/requests.ts";
 import type { LeaseSettings } from "../../lease/settings.ts";
-import { codeOf, isNotPrepared } from "./errors.ts";
+import { explainLeaseFailure, isNotPrepared } from "./errors.ts";
 import { decodeAnswer, itemsOf, LeaseCalls } from "./lease-calls.ts";
 import { LeaseConnection } from "./lease-connection.ts";
 import { openLeaseTables } from "./lease-setup.ts";
 import { NAMES_PER_CALL } from "./lease-sql/limits.ts";
-import { openOwnPool } from "./own-pool.ts";
+import { OwnPool } from "./own-pool.ts";
 import { rowsOf, textOf } from "./rows.ts";
 import type { Table } from "./tables.ts";
 
@@ -33,17 +31,9 @@ interface Waiting {
   readonly request: LeaseRequest;
 }
 
-/** A statement may take a third of `ttlMs`, which leaves time to renew on a new connection, but at least this long. */
+/** A statement or login may be silent for a third of `ttlMs`, which leaves time to renew on a new connection, but at least this long. */
 const MIN_TIMEOUT_MS = 1_500;
 const REDIAL_MS = { first: 100, last: 2_000 } as const;
-
-/** What to do about an error, by its SQLSTATE. */
-const REMEDIES: Readonly<Record<string, string>> = {
-  25006: "The server is a standby or read-only. Connect to the primary.",
-  42501:
-    "Run the SQL of postgresLeasesSql() in a migration, and grant this user USAGE on the schema, SELECT, INSERT, UPDATE and DELETE on its three tables, and EXECUTE on its routines.",
-  57014: "Allow this user a statement_timeout of at least one second.",
-};
 
 /**
  * One node's link to the server. One statement is in flight at a time, which keeps the order, and the requests that arrive
@@ -52,7 +42,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
 export class LeaseLink implements LeaseLinks {
   readonly #options: LinkOptions;
   readonly #handlers: LinkHandlers;
-  readonly #pool: Pool;
+  readonly #pool: OwnPool;
+  readonly #timeoutMs: number;
   readonly #redial: ReconnectBackoff;
   /** Limited by the node, to `MAX_REQUESTS`. */
   #waiting: Waiting[] = [];
@@ -71,7 +62,8 @@ export class LeaseLink implements LeaseLinks {
     this.#handlers = handlers;
     this.#table = options.table;
     this.#redial = new ReconnectBackoff(node, REDIAL_MS, options.settings.ttlMs);
-    this.#pool = openOwnPool(options.source);
+    this.#timeoutMs = Math.max(MIN_TIMEOUT_MS, options.settings.ttlMs / 3);
+    this.#pool = new OwnPool(options.source, this.#timeoutMs);
     handlers.onConnecting();
     void this.#dial();
   }
@@ -89,7 +81,7 @@ export class LeaseLink implements LeaseLinks {
     this.#dialing?.close();
     while (this.#sending !== undefined) await this.#sending;
     this.#drop();
-    if (!this.#pool.ending) void this.#pool.end();
+    this.#pool.end();
   }
 
   async #dial(): Promise<void> {
@@ -110,8 +102,7 @@ export class LeaseLink implements LeaseLinks {
 
   async #connect(): Promise<OpenConnection> {
     const { namespace, settings } = this.#options;
-    const timeoutMs = Math.max(MIN_TIMEOUT_MS, settings.ttlMs / 3);
-    const connection = new LeaseConnection(await this.#pool.connect(), timeoutMs, () => this.#drop());
+    const connection = new LeaseConnection(await this.#pool.connect(), this.#timeoutMs, () => this.#drop());
     this.#dialing = connection;
     if (this.#isClosed) throw new Error("The node has stopped.");
     await connection.setUp(this.#mayPrepare);
@@ -184,9 +175,7 @@ export class LeaseLink implements LeaseLinks {
   /** @returns the description of the failure */
   #reportFailure(error: unknown): string {
     if (isNotPrepared(error)) this.#mayPrepare = false;
-    const first = error instanceof AggregateError ? error.errors[0] : error;
-    const cause = messageOf(withoutHostName(first)).replace(/\.$/, "");
-    const message = `Cannot use PostgreSQL for leases: ${cause}. ${REMEDIES[codeOf(error)] ?? ""}`.trim();
+    const message = `Cannot use PostgreSQL for leases: ${explainLeaseFailure(error)}`;
     this.#warn(message);
     return message;
   }

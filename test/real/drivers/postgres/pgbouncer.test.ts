@@ -1,9 +1,12 @@
 import { Pool } from "pg";
-import { afterAll, beforeAll } from "vitest";
-import { postgresObjects } from "../../../../src/postgres.ts";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { postgresLeases, postgresObjects } from "../../../../src/postgres.ts";
+import { idOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
+import { eventually } from "../../../support/eventually.ts";
 import { PgBouncer } from "../../../support/servers/pgbouncer.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
+import { QuorumNode } from "../../../support/strict/quorum-node.ts";
 
 let postgres: PostgresServer;
 let bouncer: PgBouncer;
@@ -29,4 +32,18 @@ describeObjectStore("postgresObjects behind PgBouncer", async () => {
       await Promise.all(pools.map((pool) => pool.end()));
     },
   };
+});
+
+test("a role's search_path chooses the schema behind PgBouncer", async () => {
+  await using server = await PostgresServer.start();
+  await server.ask("CREATE SCHEMA shop; ALTER ROLE rollcall SET search_path = shop");
+  await using pooler = await PgBouncer.start(server);
+  await using node = new QuorumNode(postgresLeases(pooler.url), "node", new Map());
+  await eventually(() => node.reached === 1);
+  await take(postgresObjects(pooler.url), idOf("a"));
+  expect(
+    await server.ask(
+      "SELECT schemaname FROM pg_tables WHERE tablename IN ('rollcall_lease', 'rollcall_object')",
+    ),
+  ).toEqual([{ schemaname: "shop" }, { schemaname: "shop" }]);
 });

@@ -4,10 +4,11 @@ import type { Finding } from "../../../src/cli/doctor/finding.ts";
 import { checkPostgres } from "../../../src/cli/doctor/postgres.ts";
 import { readEnvironment } from "../../../src/cli/environment.ts";
 import { optionsFromEnvironment, startNode } from "../../../src/index.ts";
-import { postgresLeasesSql } from "../../../src/postgres.ts";
+import { postgresLeasesSql, postgresObjectsSql } from "../../../src/postgres.ts";
 import type { Variables } from "../../support/cli/command.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { freePort } from "../../support/network/free-port.ts";
+import { buildRelease, RELEASE, whyNoRelease } from "../../support/package/released-build.ts";
 import { NatsServer } from "../../support/servers/nats-server.ts";
 import { PostgresServer } from "../../support/servers/postgres-server.ts";
 import { SHORT_TTL_MS } from "../../support/strict/ttl.ts";
@@ -93,7 +94,56 @@ test("doctor asks for a migration if the user may not create the tables", async 
   expect(await check(variables)).toEqual([like(/^fail .*permission denied/)]);
 
   const page = await readFile("docs/postgres.md", "utf8");
-  await postgres.ask(/^GRANT [^;]+;/m.exec(page)?.[0] ?? expect.unreachable(), [], url);
+  await postgres.ask(postgresObjectsSql(), [], url);
+  await postgres.ask(page.match(/^GRANT [^;]+;/gm)?.join("\n") ?? expect.unreachable(), [], url);
   await using node = await startNode(optionsFromEnvironment(variables));
   expect(await node.strictNames.withLock("job", () => "ran")).toBe("ran");
 });
+
+test("doctor accepts each place in which nodes would find or create the tables", async () => {
+  const url = await newDatabase("places");
+  const ask = (text: string) => postgres.ask(text, [], url);
+  const checkAs = (role: string) => check(variablesFor(url.replace("rollcall@", `${role}@`)));
+  await ask(`REVOKE CREATE ON SCHEMA public FROM PUBLIC;
+    CREATE ROLE creator LOGIN; GRANT CREATE ON DATABASE places TO creator;
+    CREATE ROLE tenant LOGIN; CREATE SCHEMA AUTHORIZATION tenant;
+    CREATE SCHEMA other; ${postgresLeasesSql({ table: "other.rollcall_lease" })}`);
+  // Neither role can use the tables of the other program.
+  expect(await checkAs("creator")).toEqual([VERSION, UNUSED]);
+  expect(await checkAs("tenant")).toEqual([VERSION, UNUSED]);
+
+  const variables = variablesFor(url.replace("rollcall@", "creator@"));
+  await using node = await startNode(optionsFromEnvironment(variables));
+  await node.strictNames.withLock("job", () => undefined);
+  expect(await ask("SELECT FROM rollcall.rollcall_lease_state")).not.toEqual([]);
+  expect(await check(variables)).toEqual([VERSION]);
+});
+
+test.skipIf(whyNoRelease(RELEASE))(
+  "doctor reports the tables of 0.10.0, and does not upgrade them",
+  async () => {
+    const url = await newDatabase("former");
+    const released = await import(`${await buildRelease(RELEASE, "postgres")}/postgres.js`);
+    await postgres.ask(
+      `CREATE SCHEMA shop; SET search_path = shop; ${released.postgresLeasesSql()}`,
+      [],
+      url,
+    );
+    await postgres.ask("ALTER DATABASE former SET search_path = shop");
+    await postgres.ask("CREATE ROLE guest LOGIN");
+    await postgres.ask(
+      "GRANT USAGE ON SCHEMA shop TO guest; GRANT ALL ON ALL TABLES IN SCHEMA shop TO guest",
+      [],
+      url,
+    );
+    expect(await doctor(variablesFor(url))).toEqual([
+      0,
+      VERSION,
+      like(/^skipped .*those of 0\.10\.0.*upgrades/),
+    ]);
+    expect(await check(variablesFor(url.replace("rollcall@", "guest@")))).toEqual([
+      VERSION,
+      like(/^warn .*those of 0\.10\.0.*postgresLeasesSql.*owner/),
+    ]);
+  },
+);

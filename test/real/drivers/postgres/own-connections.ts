@@ -164,7 +164,10 @@ export function describeOwnConnections(
       if (kind === "acquire listener") pool.on("acquire", (client) => client.query(set));
       else await pool.query(set);
       const suggestions = await suggestionsOf(postgresObjects(pool, { table }));
-      expect(suggestions).toEqual([{ table: `${two}.${table}` }, { table: `public.${table}` }]);
+      expect(suggestions).toEqual([
+        { table: `${two}.${table}` },
+        { table: `${exists ? "public" : "rollcall"}.${table}` },
+      ]);
       expect(await schemas()).toEqual(exists ? ["public"] : []);
     },
   );

@@ -24,5 +24,6 @@ export function runWaiting<A, T = A>(
     core.checkOpen();
     return begin(toWaitOptions(method, checkOptions(options, method), defaultMs, subject));
   };
-  return core.failures.follow(options, checkAndBegin, finish);
+  // A stack would be the largest single cost of a lock, whose errors name it, and whose callers nearly always await it.
+  return core.failures.follow(options, checkAndBegin, finish, method !== "withLock");
 }

@@ -2,23 +2,17 @@ import type { Pool } from "pg";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
 import type { LeaseLinks } from "../../lease/port.ts";
 import type { LeaseReply, LeaseRequest } from "../../lease/requests.ts";
-import type { LeaseSettings } from "../../lease/settings.ts";
 import { explainLeaseFailure, isNotPrepared } from "./errors.ts";
-import { decodeAnswer, itemsOf, LeaseCalls } from "./lease-calls.ts";
+import { type CallOptions, itemsOf, LeaseCalls } from "./lease-calls.ts";
 import { LeaseConnection } from "./lease-connection.ts";
 import { openLeaseTables } from "./lease-setup.ts";
 import { NAMES_PER_CALL } from "./lease-sql/limits.ts";
 import { OwnPool } from "./own-pool.ts";
-import { rowsOf, textOf } from "./rows.ts";
 import type { Table } from "./tables.ts";
 
-interface LinkOptions {
+interface LinkOptions extends CallOptions {
   readonly source: Pool | string;
   readonly table: Table;
-  readonly namespace: string;
-  readonly settings: LeaseSettings;
-  /** Receives the server's time from the answers. */
-  readonly serverClock: { lastMs: number };
 }
 
 interface OpenConnection {
@@ -101,7 +95,6 @@ export class LeaseLink implements LeaseLinks {
   }
 
   async #connect(): Promise<OpenConnection> {
-    const { namespace, settings } = this.#options;
     const connection = new LeaseConnection(await this.#pool.connect(), this.#timeoutMs, () => this.#drop());
     this.#dialing = connection;
     if (this.#isClosed) throw new Error("The node has stopped.");
@@ -109,9 +102,9 @@ export class LeaseLink implements LeaseLinks {
     const { name } = this.#table;
     const tables = await openLeaseTables(connection, this.#table);
     this.#table = { name, schema: tables.schema };
-    const open = { connection, calls: new LeaseCalls(name, tables, namespace, settings) };
+    const open = { connection, calls: new LeaseCalls(connection, name, tables, this.#options) };
     // This reads the server's clock, and fails on a standby.
-    await this.#call(open, []);
+    await open.calls.execute([]);
     if (tables.notUpgraded !== undefined)
       this.#warn(
         `Locks are slow, because the lease tables could not be upgraded: ${tables.notUpgraded}. Run the SQL of postgresLeasesSql() as their owner. Nodes may keep running.`,
@@ -139,7 +132,7 @@ export class LeaseLink implements LeaseLinks {
       this.#drop();
     };
     const requests = batch.map(({ request }) => request);
-    this.#sending = this.#call(open, requests).then(onReplies, onFailure);
+    this.#sending = open.calls.execute(requests).then(onReplies, onFailure);
   }
 
   /** Takes the oldest request, and as many more as can run beside other nodes' calls. */
@@ -150,16 +143,6 @@ export class LeaseLink implements LeaseLinks {
       return index > 0 && items > NAMES_PER_CALL;
     });
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end);
-  }
-
-  async #call(
-    { calls, connection }: OpenConnection,
-    requests: LeaseRequest[],
-  ): Promise<readonly LeaseReply[]> {
-    const [row] = rowsOf(await connection.query(calls.encode(requests)));
-    const { nowMs, replies } = decodeAnswer(textOf(row, "answer"), requests);
-    if (nowMs !== undefined) this.#options.serverClock.lastMs = nowMs;
-    return replies;
   }
 
   #drop(): void {

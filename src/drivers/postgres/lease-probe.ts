@@ -26,7 +26,7 @@ export async function probeLeases(url: string, namespace: string): Promise<Lease
   let connection: LeaseConnection | undefined;
   try {
     connection = new LeaseConnection(await pool.connect(), STATEMENT_MS, () => undefined);
-    const [facts] = rowsOf(await connection.query({ text: FACTS }));
+    const [facts] = rowsOf(await connection.query(FACTS));
     if (booleanOf(facts, "is_read_only"))
       throw new Error("the connection is read-only. Let DATABASE_URL lead to the primary.");
     const tables = await probeTables(connection, namespace, booleanOf(facts, "may_create"));
@@ -43,7 +43,7 @@ async function probeTables(
   mayCreate: boolean,
 ): Promise<LeaseProbe["tables"]> {
   const { table } = checkPostgresLeases("postgresLeases", {});
-  const [found] = rowsOf(await connection.query({ text: findLeaseServer(table) }));
+  const [found] = rowsOf(await connection.query(findLeaseServer(table)));
   if (found === undefined) {
     if (mayCreate) return "unused";
     throw new Error("this user may not create the tables. Run postgresLeasesSql() in a migration.");
@@ -55,7 +55,7 @@ async function probeTables(
     );
   const states = quoted({ schema, name: `${table.name}_state` });
   const text = `SELECT FROM ${states} WHERE namespace = $1 AND settings IS NOT NULL LIMIT 1`;
-  const isUsed = rowsOf(await connection.query({ text, values: [namespace] })).length > 0;
+  const isUsed = rowsOf(await connection.query(text, [namespace])).length > 0;
   if (booleanOf(found, "is_current")) return isUsed ? "used" : "unused";
   return booleanOf(found, "is_owner") ? "upgradable" : "outdated";
 }

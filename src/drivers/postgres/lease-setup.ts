@@ -38,7 +38,7 @@ ORDER BY rank LIMIT 1`;
 
 /** Finds the tables, and creates or upgrades them if necessary. @throws Error if they cannot be used */
 export async function openLeaseTables(connection: LeaseConnection, table: Table): Promise<LeaseTables> {
-  const find = async () => rowsOf(await connection.query({ text: findLeaseServer(table) }))[0];
+  const find = async () => rowsOf(await connection.query(findLeaseServer(table)))[0];
   let found = await find();
   if (found === undefined) {
     // The subquery fails, and undoes the creation, if another node has meanwhile chosen another schema.
@@ -69,7 +69,7 @@ async function install(connection: LeaseConnection, sql: string): Promise<void> 
   connection.timeoutMs = INSTALL_MS;
   try {
     const text = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0;\n${sql}`;
-    await connection.query({ text });
+    await connection.query(text);
   } finally {
     connection.timeoutMs = timeoutMs;
   }

@@ -77,13 +77,15 @@ export class Failures {
    * Runs a public method between `capture` and `explain`. What `begin` throws becomes a rejection.
    *
    * @param finish turns the answer into the method's result, which saves a promise on a hot path
+   * @param capturesStack if false, an error leads only to a caller that awaits it
    */
   async follow<A, T = A>(
     wait: Abortable,
     begin: () => A | Promise<A>,
     finish?: (answer: A, site?: CallSite) => T,
+    capturesStack = true,
   ): Promise<T> {
-    const site = isInternal(wait) ? undefined : this.capture();
+    const site = capturesStack && !isInternal(wait) ? this.capture() : undefined;
     try {
       const begun = begin();
       const answer = (isThenable(begun) ? await begun : begun) as A;

@@ -1,4 +1,4 @@
-import { CLOCK_MS, NAMESPACE_LOCK, ofSession, STATE } from "./fragments.ts";
+import { CLOCK_MS, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
 import { NAMES_PER_CALL, SWEEP_MS } from "./limits.ts";
 
 /** The version of the procedure's arguments and answer. Incremented for changes that older nodes cannot handle. */
@@ -35,13 +35,13 @@ BEGIN
   IF cardinality(keys) > ${NAMES_PER_CALL} OR requests = '[]' THEN
     RETURN NULL;
   END IF;
-  PERFORM pg_advisory_xact_lock_shared(${NAMESPACE_LOCK});
+  PERFORM pg_advisory_xact_lock_shared(${namespaceLock()});
   -- All calls lock their names in this order, so they cannot wait for each other in a cycle.
   PERFORM pg_advisory_xact_lock(hash) FROM (SELECT hashtextextended(unnest(keys), 0) ORDER BY 1) AS sorted (hash);
   clock_ms := ${CLOCK_MS};
   SELECT max_token, sweep_ms + ${SWEEP_MS.written}
   INTO floor, sweep_at_ms
-  FROM ${STATE} AS state
+  FROM (SELECT *, ${IS_INTACT} AS is_intact ${NEWEST_STATE}) AS state
   WHERE is_intact AND settings = given AND clock_ms >= now_ms AND clock_ms < valid_until_ms
     AND EXISTS (SELECT FROM rollcall_lease WHERE key = space);
   IF NOT FOUND THEN
@@ -88,11 +88,11 @@ DECLARE
 BEGIN
   -- This fails on a standby, with a clearer error than its unlogged tables would give.
   PERFORM txid_current();
-  PERFORM pg_advisory_xact_lock(${NAMESPACE_LOCK});
+  PERFORM pg_advisory_xact_lock(${namespaceLock()});
   clock_ms := ${CLOCK_MS};
-  SELECT * INTO previous FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1;
+  SELECT * INTO previous ${NEWEST_STATE};
   IF NOT FOUND THEN
-    previous := (space, 0, NULL, NULL, clock_ms, 0, 0, true, 0, 0, NULL, NULL);
+    previous := (space, 0, NULL, clock_ms, 0, 0, true, 0, 0, NULL, NULL, NULL, NULL);
   END IF;
   IF previous.settings <> given
     AND EXISTS (SELECT FROM rollcall_lease_session WHERE namespace = space AND expires_ms > clock_ms)
@@ -100,9 +100,9 @@ BEGIN
     RETURN jsonb_build_object('theirs', previous.settings::text);
   END IF;
 
-  -- A crash or a failover has emptied the unlogged tables. A state from a dump was written by another transaction than it says.
+  -- This row is missing if a crash or a failover has emptied the unlogged tables.
   INSERT INTO rollcall_lease (key, version) VALUES (space, 0) ON CONFLICT DO NOTHING;
-  has_forgotten := FOUND OR NOT EXISTS (SELECT FROM ${STATE} AS newest WHERE is_intact);
+  has_forgotten := FOUND OR (SELECT ${IS_INTACT} ${NEWEST_STATE}) IS NOT true;
   state := rollcall_lease_advance_state(previous, given, has_forgotten, clock_ms);
   state := rollcall_lease_sweep_names(state, previous.sweep_ms);
   sweep_at_ms := state.sweep_ms + ${SWEEP_MS.written};

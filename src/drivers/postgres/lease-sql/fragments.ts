@@ -2,17 +2,16 @@
 
 export const CLOCK_MS = "floor(date_part('epoch', clock_timestamp()) * 1000)::bigint";
 
-/** The key of the advisory lock on the namespace `space`. Most calls share it. */
-export const NAMESPACE_LOCK = "hashtextextended('rollcall leases ' || space, 0)";
+/** Returns the key of the advisory lock on a namespace. Most calls share it. */
+export function namespaceLock(namespace = "space"): string {
+  return `hashtextextended('rollcall leases ' || ${namespace}, 0)`;
+}
 
-/** The newest row of the state of `space`. `is_intact` is false for one from a dump, which another transaction has written. */
-export const STATE = `(
-      SELECT *, run = tableoid::text || ' ' || xmin::text AS is_intact FROM rollcall_lease_state
-      WHERE namespace = space ORDER BY version DESC LIMIT 1
-    )`;
+/** Ends a query for the state of `space`. */
+export const NEWEST_STATE = "FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1";
 
-/** What `STATE` expects in the column `run`, for a row that this transaction writes. */
-export const RUN = "'rollcall_lease_state'::regclass::oid || ' ' || txid_current() % 4294967296";
+/** False for a state from a dump, which is in another table, or was written by another transaction, than it says. */
+export const IS_INTACT = "written_in = tableoid AND written_by = xmin";
 
 /** Returns a subquery for a column of the newest row of a session in `space`. A session is live while it has a row. */
 export function ofSession(column: string, id = "session"): string {

@@ -3,7 +3,7 @@ import { literal, quoted, type Table } from "../schemas.ts";
 import { CALL_ROUTINES } from "./call.ts";
 import { ITEMS_FUNCTION } from "./items.ts";
 import { NAME_FUNCTIONS } from "./names.ts";
-import { ONE_NAME_PROCEDURES } from "./one-name.ts";
+import { TAKE_ONE_PROCEDURE } from "./one-name.ts";
 import { QUEUE_FUNCTIONS } from "./queue.ts";
 import { STATE_FUNCTIONS } from "./state.ts";
 import { CREATE_TABLES } from "./tables.ts";
@@ -17,7 +17,7 @@ const ROUTINES = [
   ITEMS_FUNCTION,
   STATE_FUNCTIONS,
   CALL_ROUTINES,
-  ONE_NAME_PROCEDURES,
+  TAKE_ONE_PROCEDURE,
 ].join("");
 
 /**

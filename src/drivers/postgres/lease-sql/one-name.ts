@@ -1,80 +1,79 @@
 import { MAX_TOKEN } from "../../../lease/limits.ts";
 import { LAYOUT } from "./call.ts";
-import { CLOCK_MS, NAMESPACE_LOCK, ofSession, STATE } from "./fragments.ts";
+import { CLOCK_MS, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
 import { SWEEP_MS } from "./limits.ts";
-import { grantFreeName, grantNewName, releaseUnwantedName } from "./uncontended.ts";
+import { FREE_COLUMNS, grantFreeName, grantNewName, HAS_NO_WAITERS } from "./uncontended.ts";
 
 // Most calls are about one name. PostgreSQL prepares each expression again in each transaction, so their cost is mostly the
 // length of the code that they run.
 
-/** What a procedure for one name begins with. It has no `SET` clause, which would forbid it to commit. */
-const PREPARE = `pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)
-      || set_config('enable_seqscan', 'off', true)
-      || set_config('plan_cache_mode', 'force_generic_plan', true)
-      || pg_advisory_xact_lock_shared(${NAMESPACE_LOCK})::text
-      || pg_advisory_xact_lock(hashtextextended(wanted, 0))::text`;
+const IS_READ_COMMITTED = "current_setting('transaction_isolation') = 'read committed'";
+const USE_SCHEMA = "pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)";
 
-/** Returns the statements with which a procedure for one name hands its request to `_call`. */
-function passOn(kind: string, itemFields: string): string {
-  return `PERFORM pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true);
-    CALL rollcall_lease_call('${LAYOUT}'::text, schema, space, given::jsonb, ARRAY[wanted], jsonb_build_array(
-      jsonb_build_object('kind', '${kind}', 'session', session, 'connection', sent_on, 'items', jsonb_build_array(
-        jsonb_strip_nulls(jsonb_build_object(
-          'slot', 1, 'claim', own_claim, ${itemFields}
-        ))
-      ))
-    ), answer);`;
-}
-
-/** These answer with the bare token. In any other case than the usual one, they pass the request on, and answer like `_call`. */
-export const ONE_NAME_PROCEDURES = `
--- An "acquire" with one item, and without a ticket above 0.
+export const TAKE_ONE_PROCEDURE = `
+-- An "acquire" with one item, and without a ticket above 0. It answers with the token and the address of the row, as "12 (0,3)".
+-- In any other case than the usual one, it passes the request on to the general procedure.
 CREATE OR REPLACE PROCEDURE rollcall_lease_take_one(
   schema text, space text, given text, session text, sent_on bigint, wanted text, own_claim bigint,
   proposal bigint, own_value text, queued int, INOUT answer text
 ) LANGUAGE plpgsql AS $$
 DECLARE
+  is_usual boolean;
   least_token bigint;
   sweep_at_ms bigint;
-  granted bigint;
 BEGIN
-  IF current_setting('transaction_isolation') = 'read committed' THEN
-    answer := ${PREPARE};
-    SELECT greatest(proposal, max_token + 1), sweep_ms + ${SWEEP_MS.written}
-    INTO least_token, sweep_at_ms
-    FROM ${STATE} AS state
-    WHERE is_intact AND int8range(now_ms, valid_until_ms) @> ${CLOCK_MS}
-      AND max_token < ${MAX_TOKEN} AND sent_on = ${ofSession("connection")};
+  IF ${IS_READ_COMMITTED} THEN
+    -- A SET clause would forbid the procedure to commit, and a PERFORM costs more than an assignment.
+    answer := ${USE_SCHEMA}
+      || set_config('enable_seqscan', 'off', true)
+      || set_config('plan_cache_mode', 'force_generic_plan', true)
+      || pg_advisory_xact_lock_shared(${namespaceLock()})::text
+      || pg_advisory_xact_lock(hashtextextended(wanted, 0))::text;
+    SELECT
+      ${IS_INTACT} AND int8range(now_ms, valid_until_ms) @> ${CLOCK_MS}
+        AND max_token < ${MAX_TOKEN} AND sent_on = ${ofSession("connection")},
+      greatest(proposal, max_token + 1),
+      sweep_ms + ${SWEEP_MS.written}
+    INTO is_usual, least_token, sweep_at_ms
+    ${NEWEST_STATE};
+  END IF;
+  IF is_usual THEN
+    ${grantFreeName()}
+    RETURNING concat(token, ' ', ctid) INTO answer;
+    IF NOT FOUND THEN
+      ${grantNewName()}
+      RETURNING concat(token, ' ', ctid) INTO answer;
+    END IF;
     IF FOUND THEN
-      ${grantFreeName()}
-      RETURNING token INTO granted;
-      IF NOT FOUND THEN
-        ${grantNewName()}
-        RETURNING token INTO granted;
-      END IF;
+      COMMIT;
+      RETURN;
     END IF;
   END IF;
-  COMMIT;
-  answer := granted;
-  IF answer IS NULL THEN
-    ${passOn("acquire", "'proposal', proposal, 'value', own_value, 'ticket', CASE queued WHEN 1 THEN 0 END")}
-  END IF;
-END $$;
 
--- A "release" with one item, which leaves the queue. A live session may release in any state of its namespace.
-CREATE OR REPLACE PROCEDURE rollcall_lease_release_one(
-  schema text, space text, given text, session text, sent_on bigint, wanted text, own_claim bigint, INOUT answer text
-) LANGUAGE plpgsql AS $$
-BEGIN
-  IF current_setting('transaction_isolation') = 'read committed' THEN
-    answer := ${PREPARE};
-    ${releaseUnwantedName()}
-      AND sent_on = ${ofSession("connection")}
-    RETURNING token INTO answer;
-  END IF;
   COMMIT;
-  IF answer IS NULL THEN
-    ${passOn("release", "'leave', true")}
-  END IF;
+  PERFORM ${USE_SCHEMA};
+  CALL rollcall_lease_call('${LAYOUT}'::text, schema, space, given::jsonb, ARRAY[wanted], jsonb_build_array(
+    jsonb_build_object('kind', 'acquire', 'session', session, 'connection', sent_on, 'items', jsonb_build_array(
+      jsonb_strip_nulls(jsonb_build_object(
+        'slot', 1, 'claim', own_claim, 'proposal', proposal, 'value', own_value, 'ticket', CASE queued WHEN 1 THEN 0 END
+      ))
+    ))
+  ), answer);
 END $$;
 `;
+
+/**
+ * Returns the statement that undoes a grant of `_take_one`, unless its row has changed or is in use. It then yields no row.
+ * It needs no look at the session: it can end only that very grant, however late it runs.
+ *
+ * The values are the row's address, its key, the session, the claim, the token and the namespace.
+ */
+export function releaseOne(table: string): string {
+  return `UPDATE ${table}
+SET ${FREE_COLUMNS}
+WHERE ctid = $1 AND holder = $3 AND claim = $4 AND token = $5 AND ${HAS_NO_WAITERS}
+  AND ${IS_READ_COMMITTED}
+  AND pg_try_advisory_xact_lock_shared(${namespaceLock("$6")})
+  AND pg_try_advisory_xact_lock(hashtextextended($2, 0))
+RETURNING '' AS answer`;
+}

@@ -1,5 +1,4 @@
 import { MAX_TOKEN } from "../../../lease/limits.ts";
-import { RUN } from "./fragments.ts";
 import { LOST_TOKENS, STATE_AGE, SWEEP_MS } from "./limits.ts";
 
 /** The state of a namespace, its guard and its sessions. The caller has locked the whole namespace. */
@@ -165,7 +164,8 @@ BEGIN
     );
   END IF;
   state.version := previous.version + 1;
-  state.run := ${RUN};
+  state.written_in := 'rollcall_lease_state'::regclass;
+  state.written_by := (txid_current() % 4294967296)::text;
   DELETE FROM rollcall_lease_state WHERE namespace = previous.namespace AND version = previous.version;
   INSERT INTO rollcall_lease_state VALUES (state.*);
 

@@ -40,7 +40,6 @@ CREATE TABLE rollcall_lease_state (
   namespace text COLLATE "C",
   version bigint,
   settings jsonb,
-  run text,
   now_ms bigint,
   sweep_ms bigint,
   max_token bigint,
@@ -49,6 +48,8 @@ CREATE TABLE rollcall_lease_state (
   guard_until_ms bigint,
   unrenewed text[],
   valid_until_ms bigint,
+  written_in oid,
+  written_by xid,
   PRIMARY KEY (namespace, version)
 );
 `;

@@ -33,16 +33,20 @@ export function grantNewName(from = ""): string {
         WHERE ${NEWEST_ROW} IS NULL`;
 }
 
-/** It changes no indexed column, so PostgreSQL can usually leave the indexes alone. */
-export function releaseUnwantedName(from = ""): string {
-  return `UPDATE rollcall_lease
-      SET holder = NULL,
+/** A release changes no indexed column, so PostgreSQL can usually leave the indexes alone. */
+export const FREE_COLUMNS = `holder = NULL,
         value = NULL,
         queue_sessions = '{}',
         queue_owners = '{}',
         queue_claims = '{}',
         queue_tickets = '{}',
-        reserved_until_ms = NULL${from}
+        reserved_until_ms = NULL`;
+
+export const HAS_NO_WAITERS = "queue_sessions <@ ARRAY[holder] AND queue_claims <@ ARRAY[claim]";
+
+export function releaseUnwantedName(from: string): string {
+  return `UPDATE rollcall_lease
+      SET ${FREE_COLUMNS}${from}
       WHERE ctid = ${NEWEST_ROW}
-        AND holder = session AND claim = own_claim AND queue_sessions <@ ARRAY[holder] AND queue_claims <@ ARRAY[claim]`;
+        AND holder = session AND claim = own_claim AND ${HAS_NO_WAITERS}`;
 }

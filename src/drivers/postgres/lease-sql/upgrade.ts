@@ -1,6 +1,6 @@
 /**
  * Converts the tables of 0.10.0 while nodes use them, and keeps their leases and grants. A call of the former procedure that
- * began earlier either ends before the tables are locked, or fails on the state's new column.
+ * began earlier either ends before the tables are locked, or fails on the state's new columns.
  */
 export const UPGRADE_TABLES = `
 -- Calls wait behind this lock, so it must not wait for a dump. It outwaits only autovacuum, which yields after a second.
@@ -9,18 +9,20 @@ LOCK rollcall_lease_state, rollcall_lease_session, rollcall_lease;
 ALTER TABLE rollcall_lease SET UNLOGGED;
 ALTER TABLE rollcall_lease_session SET UNLOGGED;
 CREATE INDEX rollcall_lease_session_id ON rollcall_lease_session (id, expires_ms);
-ALTER TABLE rollcall_lease_state ADD valid_until_ms bigint;
+ALTER TABLE rollcall_lease_state ADD valid_until_ms bigint, ADD written_in oid, ADD written_by xid;
 
 -- A namespace that was last used before a restart or a restore stays without its mark, and so gets a guard period.
 WITH intact AS (
   UPDATE rollcall_lease_state AS state
   SET valid_until_ms = now_ms,
+    written_in = tableoid,
     -- The id of this transaction or savepoint, which has just changed the table's row in the catalog.
-    run = tableoid || ' ' || (SELECT class.xmin FROM pg_class AS class WHERE class.oid = state.tableoid)
+    written_by = (SELECT class.xmin FROM pg_class AS class WHERE class.oid = state.tableoid)
   WHERE run = extract(epoch FROM pg_postmaster_start_time()) || ' ' || pg_typeof(NULL::rollcall_lease[])::oid
   RETURNING namespace
 )
 INSERT INTO rollcall_lease (key, version) SELECT namespace, 0 FROM intact;
+ALTER TABLE rollcall_lease_state DROP run;
 `;
 
 /** Runs once the new routines exist. The nodes' user may have needed a grant for the former ones. */

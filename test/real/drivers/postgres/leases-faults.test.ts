@@ -167,7 +167,7 @@ test("a lock does not wait for a call about another name", async () => {
   const [stuck, other, admin] = [await member(store, "a"), await member(store, "b"), await connect(url)];
   // Put off the next advance of the state, which does wait for all calls.
   await admin.query(`UPDATE rollcall_lease_state
-    SET valid_until_ms = now_ms + 60000, run = tableoid || ' ' || txid_current() % 4294967296`);
+    SET valid_until_ms = now_ms + 60000, written_by = (txid_current() % 4294967296)::text::xid`);
   await admin.query("SELECT pg_advisory_lock(hashtextextended('default/x', 0))");
   const waiting = stuck.take("x");
   await eventually(async () => (await server.ask("SELECT FROM pg_locks WHERE NOT granted")).length > 0);
@@ -335,7 +335,7 @@ test("the rows of released names and of ended sessions are swept", async () => {
     "UPDATE swept SET sweep_ms = (SELECT sweep_ms + 1 FROM swept_state) WHERE namespace IS NOT NULL",
   );
   await server.ask(`UPDATE swept_state
-    SET now_ms = now_ms - 1, valid_until_ms = now_ms, run = tableoid || ' ' || txid_current() % 4294967296`);
+    SET now_ms = now_ms - 1, valid_until_ms = now_ms, written_by = (txid_current() % 4294967296)::text::xid`);
   await stays.renew();
   expect(await server.ask("SELECT key FROM swept WHERE namespace IS NOT NULL")).toEqual([
     { key: "default/held" },

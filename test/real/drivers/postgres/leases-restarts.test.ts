@@ -81,7 +81,7 @@ test.each([
   const [holder, rival] = [await member(store, "a"), await member(store, "b")];
   // The state must not be caught by its age alone.
   await server.ask(`UPDATE rollcall_lease_state
-    SET valid_until_ms = now_ms + 60000, run = tableoid || ' ' || txid_current() % 4294967296`);
+    SET valid_until_ms = now_ms + 60000, written_by = (txid_current() % 4294967296)::text::xid`);
   const dump = await server.dump(server.url, ...options);
   await holder.take("x");
   await server.ask(`${before}; ${dump}`);

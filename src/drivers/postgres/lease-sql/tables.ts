@@ -2,8 +2,8 @@
  * The tables of a lease server. Writing an unlogged table waits for no disk and no replica. PostgreSQL keeps its rows through a
  * clean restart, and empties it after a crash and on a standby.
  *
- * An old snapshot, such as a dump's, keeps every version of a row in the indexes. So each write gives its row a higher key, and
- * each search starts at the highest key or covers only a short range.
+ * An old snapshot, such as a dump's, keeps every version of a row in the indexes. So a row that is rewritten keeps getting higher
+ * keys, and each search starts at the highest key or covers only a short range.
  */
 export const CREATE_TABLES = `
 -- One row for each name. The row whose key is the namespace alone shows that the table has not been emptied.

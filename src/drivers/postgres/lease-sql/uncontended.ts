@@ -7,9 +7,10 @@ import { CLOCK_MS } from "./fragments.ts";
 
 const NEWEST_ROW = "(SELECT ctid FROM rollcall_lease WHERE key = wanted ORDER BY version DESC LIMIT 1)";
 
+/** A busy name's indexed columns change only once for each state, so PostgreSQL can usually leave the indexes alone. */
 export function grantFreeName(from = ""): string {
   return `UPDATE rollcall_lease
-      SET version = version + 1,
+      SET version = version + (sweep_ms <> sweep_at_ms)::int,
         sweep_ms = sweep_at_ms,
         holder = session,
         claim = own_claim,
@@ -33,7 +34,7 @@ export function grantNewName(from = ""): string {
         WHERE ${NEWEST_ROW} IS NULL`;
 }
 
-/** A release changes no indexed column, so PostgreSQL can usually leave the indexes alone. */
+/** A release changes no indexed column. */
 export const FREE_COLUMNS = `holder = NULL,
         value = NULL,
         queue_sessions = '{}',

@@ -30,6 +30,9 @@ export const keySchema = z.string().trim().min(MIN_KEY_CHARS);
  */
 const FOLDERS = ["/dev/shm", "/tmp"];
 
+/** Any account can put a link or a named pipe into these folders. */
+const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+
 /** For a process that can keep no file. Its own nodes still find each other. */
 let processKey: string | undefined;
 
@@ -44,9 +47,9 @@ export function accountKey(folders?: readonly string[]): ReadKey {
   return () => {
     const uid = last?.uid ?? process.geteuid?.();
     // Windows has no uid, and protects the files in a user's profile.
-    const paths = (folders ?? (uid === undefined ? [userInfo().homedir] : FOLDERS)).map((folder) =>
-      join(folder, `rollcall-${uid ?? "bus"}.key`),
-    );
+    const paths = (folders ?? (uid === undefined ? [userInfo().homedir] : FOLDERS))
+      .map((folder) => join(folder, `rollcall-${uid ?? "bus"}.key`))
+      .filter(runtimeAllows);
     try {
       const path = paths.find(isPresent) ?? paths.find(create);
       processKey ??= randomKey();
@@ -61,6 +64,16 @@ export function accountKey(folders?: readonly string[]): ReadKey {
 
 function randomKey(): string {
   return randomBytes(32).toString("base64url");
+}
+
+/** Without `--allow-all`, Deno shows the files in `/dev`, but opens none. */
+function runtimeAllows(path: string): boolean {
+  try {
+    closeSync(openSync(path, READ_FLAGS));
+    return true;
+  } catch (error) {
+    return !(error instanceof Error && error.name === "NotCapable");
+  }
 }
 
 function isPresent(path: string): boolean {
@@ -88,8 +101,7 @@ function create(path: string): boolean {
 function readKeyFile(path: string, uid: number | undefined): string {
   let file: number | undefined;
   try {
-    // Any account can put a link or a named pipe into these folders.
-    file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+    file = openSync(path, READ_FLAGS);
     const stats = fstatSync(file);
     if (uid !== undefined && stats.uid !== uid) throw new Error("it belongs to another account");
     if (uid !== undefined && (stats.mode & 0o077) !== 0) throw new Error("other accounts have access to it");

@@ -61,6 +61,15 @@ describeWith("bun", "bun test", (bun) => {
   });
 });
 
+describeWith("deno", "deno without --allow-all", (deno) => {
+  test("a node starts after Node.js has written the key of the embedded bus", async () => {
+    await resultOf([process.execPath], "stacks");
+    const permissions = ["read", "write", "net", "env", "sys"].map((name) => `--allow-${name}`);
+    const flags = ["--no-prompt", "--no-lock", "--cached-only", "--node-modules-dir=manual"];
+    expect(await resultOf([deno, "run", ...permissions, ...flags], "stacks")).toContain("call");
+  });
+});
+
 test("workers of node:cluster take turns on a shared probe port, but not on their own ports", async () => {
   const PROBE_PORTS = [await freePort(), await freePort(), await freePort()].join();
   expect(await resultOf([process.execPath], "cluster-probes", { PROBE_PORTS })).toEqual([2, 1, 1]);

@@ -68,9 +68,7 @@ test("the bus, leases and doctor can start with the TLS handshake", async () => 
   await once(proxy.listen(0, "127.0.0.1"), "listening");
   const NATS_URL = `127.0.0.1:${(proxy.address() as AddressInfo).port}`;
   await expectBusLeasesAndDoctor({ NATS_URL, ...FILES, ROLLCALL_NATS_TLS_FIRST: "true" });
-  expect(() => optionsFromEnvironment({ NATS_URL, ROLLCALL_NATS_TLS_FIRST: "maybe" })).toThrow(
-    "true or false",
-  );
+  expect(() => busFromEnvironment({ NATS_URL, ROLLCALL_NATS_TLS_FIRST: "maybe" })).toThrow("true or false");
 });
 
 test.each(Object.entries({ NATS_CA: { NATS_CA: ca }, NATS_CERT: { NATS_CERT: cert, NATS_KEY: key } }))(
@@ -84,7 +82,7 @@ test.each(Object.entries({ NATS_CA: { NATS_CA: ca }, NATS_CERT: { NATS_CERT: cer
 test.each(Object.keys(FILES))("an unusable %s fails the start", (variable) => {
   for (const path of [join(directory, "missing"), directory, "/dev/null", import.meta.filename]) {
     const variables = { NATS_URL: offersTls.url, ...FILES, [variable]: path };
-    expect(() => optionsFromEnvironment(variables)).toThrow(`Cannot use ${variable} (`);
+    expect(() => busFromEnvironment(variables)).toThrow(`Cannot use ${variable} (`);
   }
 });
 
@@ -93,7 +91,7 @@ test.each([
   ["belongs to another certificate", other.key],
   ["is given instead of its path", readFileSync(key, "utf8")],
 ])("a key that %s fails the start", (_, NATS_KEY) => {
-  expect(() => optionsFromEnvironment({ NATS_URL: offersTls.url, ...FILES, NATS_KEY })).toThrow(
+  expect(() => busFromEnvironment({ NATS_URL: offersTls.url, ...FILES, NATS_KEY })).toThrow(
     /^Cannot use NATS_KEY \(\w+\)\. It must be the path of [\w -]+\.$/,
   );
 });

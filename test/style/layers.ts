@@ -89,6 +89,8 @@ export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: reado
   { from: "src/addons/nats/", to: ["src/clients/nats/client.ts"] },
   // `rollcall doctor` checks servers with the same drivers and clients that nodes use.
   { from: "src/cli/doctor/", to: ["src/drivers/", "src/clients/"] },
+  // Its messages between NATS servers must use a subject that the permissions of nodes allow.
+  { from: "src/cli/doctor/links.ts", to: ["src/wire/subjects.ts"] },
   // Environment variables are validated before a driver is loaded, because the driver's package may be missing.
   {
     from: "src/cli/environment.ts",

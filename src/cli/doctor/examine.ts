@@ -7,6 +7,7 @@ import { Output } from "../output.ts";
 import type { CommonFlags } from "../run-in-cluster.ts";
 import { checkCluster } from "./cluster.ts";
 import type { Finding, Level } from "./finding.ts";
+import { checkLinks } from "./links.ts";
 import { checkNodeVersion, checkRedisEncryption } from "./machine.ts";
 import { checkBus, checkJetstream } from "./nats.ts";
 import { checkPostgres } from "./postgres.ts";
@@ -34,14 +35,16 @@ export async function runDoctor(flags: CommonFlags): Promise<number> {
     stores.some(({ isUsed }) => isUsed),
     interrupts.signal,
   );
-  // This runs alone, so that its connection does not count against a connection limit in the other checks.
+  // These run alone, so that their connections do not count against a connection limit in the other checks.
   const hasNats = environment.nats !== undefined && !bus.some(({ level }) => level === "fail");
+  const links = hasNats ? await checkLinks(environment, flags.node, interrupts.signal) : [];
   const detection = hasNats ? [await checkServerQuery(environment, interrupts.signal)] : [];
   if (interrupts.exitCode !== undefined) return interrupts.exitCode;
   const probed = stores.flatMap((store) => store.findings);
   const findings = [
     checkNodeVersion(process.version),
     ...bus,
+    ...links,
     ...detection,
     ...checkRedisEncryption(environment),
     ...probed,

@@ -29,6 +29,11 @@ const MESSAGE_BYTES = 512 * 1_024;
 const OVERHEAD_BYTES = 4_096;
 const EMBEDDED_PORT = 4_229;
 
+export interface ConnectedServer {
+  readonly label: string;
+  readonly connection: NatsConnection;
+}
+
 /** Checks the bus by connecting to each server in `NATS_URL` separately. */
 export async function checkBus(environment: Environment): Promise<readonly Finding[]> {
   const { busPort, nats } = environment;
@@ -158,6 +163,22 @@ export async function checkJetstream(environment: Environment): Promise<LeaseRep
   }
 }
 
+/** Connects to each listed server that is up and accepts its login. */
+export async function connectToEach(environment: Environment): Promise<readonly ConnectedServer[]> {
+  const settings = settingsOf(environment);
+  const connect = async (address: ServerAddress): Promise<ConnectedServer> => ({
+    label: address.label,
+    connection: await connectTo(
+      await probe(address, environment),
+      settings,
+      { name: CLIENT_NAME },
+      realClock,
+    ),
+  });
+  const results = await Promise.allSettled(settings.servers.map(connect));
+  return results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+}
+
 /** Connects to the first server that accepts its login. */
 async function dial(
   environment: Environment,
@@ -192,7 +213,7 @@ async function dial(
 }
 
 /** How long a server may take to answer. */
-const REPLY_TIMEOUT_MS = 3_000;
+export const REPLY_TIMEOUT_MS = 3_000;
 
 const CLIENT_NAME = "rollcall doctor";
 

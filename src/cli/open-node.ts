@@ -2,8 +2,8 @@ import { hostname } from "node:os";
 import { type DestinationStream, destination, pino } from "pino";
 import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
-import { makeName } from "../kernel/ids.ts";
-import { ANY_PACKAGE, TARGET } from "../kernel/internal-symbols.ts";
+import { COMMAND_PREFIX, makeName } from "../kernel/ids.ts";
+import { ANY_PACKAGE, COMMAND, TARGET } from "../kernel/internal-symbols.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment } from "./environment.ts";
 import { openLeases } from "./leases.ts";
@@ -11,6 +11,8 @@ import { openLeases } from "./leases.ts";
 interface OpenNodeOptions {
   /** Whether the command uses strict names. If omitted, lease servers are used if they are configured. */
   readonly needsLeases?: boolean | "listing" | undefined;
+  /** True if the node holds names for other programs. A node with another secret would grant them again, so it must not start. */
+  readonly holdsNames?: boolean;
   /** See `TARGET`. */
   readonly target?: string | undefined;
   /** Aborting this signal cancels startup, or stops the running node. */
@@ -20,7 +22,7 @@ interface OpenNodeOptions {
 
 /** Returns a name for the node of a one-off command. The live page hides nodes with this prefix. */
 export function oneOffName(): string {
-  return makeName(`rollcall-cli-${hostname()}`, new SystemRandom());
+  return makeName(`${COMMAND_PREFIX}${hostname()}`, new SystemRandom());
 }
 
 /** Starts a node and joins the cluster that the environment configures. */
@@ -31,7 +33,7 @@ export async function openNode(
   const { secrets } = environment;
   return startNode({
     ...ANY_PACKAGE,
-    ...{ [TARGET]: options.target },
+    ...{ [TARGET]: options.target, [COMMAND]: options.holdsNames !== true },
     cluster: environment.cluster,
     name: environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),

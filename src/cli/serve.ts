@@ -65,7 +65,7 @@ async function start(environment: Environment, flags: ServeFlags, signal: AbortS
   const giveUp = (): void => starting.abort(signal.reason);
   signal.addEventListener("abort", giveUp, { once: true });
   try {
-    const node = await openNode(environment, { signal: starting.signal });
+    const node = await openNode(environment, { holdsNames: true, signal: starting.signal });
     try {
       const service = await startService(node, {
         host: flags.host,

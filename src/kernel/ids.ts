@@ -43,6 +43,21 @@ export function makeIncarnation(wallMs: number, randomWords: readonly [number, n
   return time + wide.toString(36).padStart(RANDOM_DIGITS, "0").slice(-RANDOM_DIGITS);
 }
 
+/** Starts the default name of a command's node. */
+export const COMMAND_PREFIX = "rollcall-cli-";
+
+/** Ends a command's incarnation, because its name may be chosen. Three random digits remain. */
+const COMMAND_MARK = "00cli";
+
+export function asCommand(incarnation: string): string {
+  return incarnation.slice(0, -COMMAND_MARK.length) + COMMAND_MARK;
+}
+
+/** True for the node of a command that holds no names. It shows in the id, so a node with another secret or version can tell too. */
+export function isCommand(node: NodeId): boolean {
+  return node.startsWith(COMMAND_PREFIX) || node.endsWith(COMMAND_MARK);
+}
+
 export function makeNodeId(name: string, incarnation: string): NodeId {
   return `${name}@${incarnation}` as NodeId;
 }

@@ -82,6 +82,9 @@ export function packagesOf(options: object): "own" | "any" | undefined {
  */
 export const TARGET = Symbol.for("rollcall.target");
 
+/** An option of `startNode`: the node belongs to a command that holds no names, and has no say in whether other nodes start. */
+export const COMMAND = Symbol.for("rollcall.command");
+
 /** An option of `createPubSub`: this node only follows the routing of the others, and has no say in it. */
 export const FOLLOWS_ROUTING = Symbol.for("rollcall.followsRouting");
 

@@ -3,9 +3,9 @@ import { incarnationOf, type NodeId } from "../kernel/ids.ts";
 import type { NodePackage } from "./membership-types.ts";
 import type { Hello } from "./protocol.ts";
 
-export function otherSecretError(): UnauthorizedError {
+export function otherSecretError(other: NodeId): UnauthorizedError {
   return new UnauthorizedError(
-    'The other nodes of this cluster have another secret, or only one side has a secret. Give this node the same ROLLCALL_SECRET, or option secret. To change it, see "Changing the secret" in docs/options.md.',
+    `The node ${other} has another secret, or only one side has a secret. Give both nodes the same ROLLCALL_SECRET, or option secret. To change it, see "Changing the secret" in docs/options.md.`,
   );
 }
 

@@ -60,7 +60,7 @@ export async function runWithName(
     const { signal } = interrupts;
     // Ignore ROLLCALL_NODE, because the command may itself start a node with that name.
     const own = { ...environment, node: flags.node };
-    await using node = await openNode(own, { needsLeases: isStrict });
+    await using node = await openNode(own, { holdsNames: true, needsLeases: isStrict });
     signal.throwIfAborted();
     const scope = flags.scope === undefined ? node : await node.scope(flags.scope, { signal });
     const say = (text: string): void => output.notice(`rollcall: ${text}`);

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { UnauthorizedError } from "../../../src/index.ts";
+import { COMMAND } from "../../../src/kernel/internal-symbols.ts";
 import { Shells } from "../../support/clusters/shells.ts";
 
 const [OLD, NEW] = ["old secret", "new secret"];
@@ -16,6 +17,7 @@ test.each([
   for (const error of await shells.until(Promise.all(starts), 3_500)) {
     expect(error).toBeInstanceOf(UnauthorizedError);
     expect(String(error)).toContain("ROLLCALL_SECRET");
+    expect(String(error)).toContain(a.id);
   }
   expect(a.nodes()).toHaveLength(1);
 });
@@ -61,4 +63,26 @@ test("a node with another secret does not stop the start of a proper node", asyn
   await shells.run(10_000);
   expect([b.nodes().length, stray.nodes().length]).toEqual([2, 1]);
   expect(b.stats().frames.dropped.mac).toBeGreaterThan(0);
+});
+
+const AS_COMMAND: object = { [COMMAND]: true };
+
+test.each([
+  ["no secret", "ops", AS_COMMAND],
+  ["an old secret", "ops", { ...AS_COMMAND, secret: OLD }],
+  ["only the nodes' second secret", "ops", { ...AS_COMMAND, secret: "second secret" }],
+  ["no secret and no mark in its id", "rollcall-cli-laptop", {}],
+])("nodes start beside a command with %s", async (_, name, options) => {
+  const shells = new Shells("forgotten command");
+  await shells.start(name, options);
+  const starts = ["a", "b"].map((each) => shells.begin(each, { secret: [NEW, "second secret"] }));
+  for (const node of await shells.until(Promise.all(starts), 15_000))
+    expect(node.nodes().map((each) => each.name)).toEqual(["a", "b"]);
+});
+
+test("a command with the same wrong secret does not let a node start", async () => {
+  const shells = new Shells("command agrees");
+  await shells.start("ops", { ...AS_COMMAND, secret: OLD });
+  const a = await shells.until(shells.begin("a", { secret: NEW }), 15_000);
+  for (const name of ["b", "c", "d"]) await expect(shells.start(name, { secret: OLD })).rejects.toThrow(a.id);
 });

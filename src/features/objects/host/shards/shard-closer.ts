@@ -28,6 +28,8 @@ interface Closing {
   isVoluntary: boolean;
   /** Set while the move waits for methods, and the shard is served as if it stayed. Ends that wait. */
   resume?: (() => void) | undefined;
+  /** The names of the methods that have outlasted the longest pause. Cleared by a wait in which none does. */
+  readonly longMethods: Set<string>;
 }
 
 export interface ShardCloserHost {
@@ -116,7 +118,7 @@ export class ShardCloser {
 
   /** Stops all objects of a shard. Never rejects. @returns their states, if the type has no store */
   async close(shard: number, why: StopReason, isVoluntary: boolean): Promise<HandoverRecords> {
-    const closing: Closing = { gate: "nested", isVoluntary };
+    const closing: Closing = { gate: "nested", isVoluntary, longMethods: new Set() };
     this.#closing.set(shard, closing);
     await this.#windDown(shard, closing, why, 0);
     for (let tries = 1; this.#waitMs(closing, this.#host.table.slotsOf(shard)) === Infinity; tries += 1) {
@@ -133,24 +135,50 @@ export class ShardCloser {
     return isVoluntary && slots.some(runsMethod) ? this.#host.moveWaitMs : 0;
   }
 
-  /** Serves the shard until the methods that run now have ended. Closes the gate before a queued call can follow the last one. */
+  /**
+   * Serves the shard until the methods that run now have ended, and then for as long as another call of a long one runs, because a
+   * pause would hold the shard's calls in vain. Closes the gate before a queued call can follow the last one.
+   */
   #serveDuringMethods(shard: number, closing: Closing): Promise<void> {
-    const running = new Set(this.#host.table.slotsOf(shard).filter(runsMethod));
+    const { table } = this.#host;
     return new Promise((resolve) => {
-      closing.gate = "open";
-      closing.resume = () => {
+      const resume = (): void => {
         closing.resume = undefined;
         closing.gate = "own";
-        this.#host.table.refuseQueued(shard);
+        table.refuseQueued(shard);
         resolve();
       };
-      for (const slot of running) {
-        const onEnded = () => running.delete(slot) && running.size === 0 && closing.resume?.();
-        if (slot instanceof Activation) slot.afterTurn = onEnded;
-        else void slot.completion.then(onEnded);
-      }
-      this.#host.table.resumeAlarms(shard);
+      const awaitMethods = (): void =>
+        this.#afterMethods(shard, (long) => {
+          if (closing.resume !== resume) return;
+          for (const name of long) closing.longMethods.add(name);
+          if (long.size === 0) closing.longMethods.clear();
+          const isLong = (slot: Slot): boolean => runsMethod(slot) && closing.longMethods.has(methodOf(slot));
+          if (table.slotsOf(shard).some(isLong)) awaitMethods();
+          else resume();
+        });
+      closing.gate = "open";
+      closing.resume = resume;
+      awaitMethods();
+      table.resumeAlarms(shard);
     });
+  }
+
+  /** Calls back when the methods that run now have ended, with the names of those that took longer than the longest pause. */
+  #afterMethods(shard: number, callback: (long: ReadonlySet<string>) => void): void {
+    const running = new Set(this.#host.table.slotsOf(shard).filter(runsMethod));
+    const long = new Set<string>();
+    for (const slot of running) {
+      const name = methodOf(slot);
+      const beganAtMs = (slot instanceof Activation ? slot : slot.activation)?.turnBeganAtMs ?? this.#nowMs;
+      const onEnded = (): void => {
+        if (!running.delete(slot)) return;
+        if (this.#nowMs - beganAtMs > PAUSE_MS.last) long.add(name);
+        if (running.size === 0) callback(long);
+      };
+      if (slot instanceof Activation) slot.afterTurn = onEnded;
+      else void slot.completion.then(onEnded);
+    }
   }
 
   /**
@@ -248,6 +276,11 @@ export class ShardCloser {
 /** An object that is already stopping has a time limit. */
 function runsMethod(slot: Slot): boolean {
   return slot.isRunningHook && !(slot instanceof Activation && slot.isEnding);
+}
+
+/** All hooks of a start count as one method. */
+function methodOf(slot: Slot): string {
+  return (slot instanceof Activation ? slot.turn?.name : undefined) ?? "onStart";
 }
 
 /** An object that has restarted for its calls does not count. If they went back, they would wait for one more `onStop`. */

@@ -97,6 +97,29 @@ test.for([2_100, 7_000])(
     }),
 );
 
+test.for([
+  { objects: 2, offsetMs: 100 },
+  { objects: 3, offsetMs: 3_000 },
+])("a move for balance holds no calls while long methods overlap: %o", ({ objects, offsetMs }) =>
+  run({ isStored: true }, async ({ job, join }) => {
+    let methodMs = 9_000;
+    const loops = Array.from({ length: objects }, async (_, index) => {
+      await sleep(index * offsetMs);
+      while (methodMs > 0) await job(`${index}`).run(methodMs);
+    });
+    join();
+    // The first attempt does not know yet that the methods are long.
+    await sleep(6_000);
+    for (let calls = 0; calls < 150; calls += 1)
+      expect(await Promise.race([job("other").where(), sleep(200)])).toBe(await sleep(200).then(() => "old"));
+    methodMs = 600;
+    await sleep(20_000);
+    expect(await job("other").where()).toBe("next");
+    methodMs = 0;
+    await Promise.all(loops);
+  }),
+);
+
 test("an alarm that repeats at once moves between two runs", () =>
   run({ strict: true, isStored: true }, async ({ events, job, join }) => {
     await job("loop").plan(0);

@@ -153,7 +153,8 @@ export class Readiness {
     return this.#poll("stores", () => {
       for (const type of Object.keys(this.#base.node.stats().objects.byType)) {
         const [meta] = this.#base.node.groups.localMembers(groupOf(type)).map(hostMetaOf);
-        const problem = meta?.hasOtherStore ? "is not that of the other hosts" : "has not answered yet";
+        const other = meta?.differsFrom ?? "the other hosts";
+        const problem = meta?.hasOtherStore ? `is not that of ${other}` : "has not answered yet";
         if (meta?.isUnready === true) return `The store of type ${quote(type)} ${problem}.`;
       }
       return undefined;

@@ -46,6 +46,6 @@ test("a node with a copy of the folder is not ready", async () => {
   const response = await fetch(`http://${probes.host}:${probes.port}/readyz`);
   expect([response.status, await response.text()]).toEqual([
     503,
-    expect.stringContaining("not that of the other hosts"),
+    expect.stringContaining(`not that of ${old.id}`),
   ]);
 });

@@ -33,7 +33,7 @@ function shopOf(sim: Simulation, isStored: boolean, idleMs: number | undefined) 
     sim,
     hooks,
     states: web.states(Cart),
-    cart: (id?: string) => web.object(Cart, "ann", { id }),
+    cart: (id?: string, ageMs?: number) => web.object(Cart, "ann", { id, ageMs }),
     async move() {
       host(second);
       await sim.sleep(2_000);
@@ -64,6 +64,20 @@ test.each([true, false])("ids outlast a deletion, idling and a move (store: %s)"
     expect([await cart("order").checkOut(), await cart("tea").add("tea")]).toEqual(["1 items", 1]);
     expect(await cart().items()).toEqual(["milk"]);
   }),
+);
+
+test.each([true, false])(
+  "a deleted state's id with other arguments has the outcome none (store: %s)",
+  (isStored) =>
+    withShop(isStored, async ({ cart }) => {
+      await cart("first").add("tea");
+      await cart("order").checkOut();
+      for (const ageMs of [undefined, 10])
+        await expect(cart("first", ageMs).add("milk")).rejects.toMatchObject({
+          outcome: "none",
+          message: expect.stringContaining("was not run"),
+        });
+    }),
 );
 
 test.each([true, false])("ids outlast states.delete() and an import without ids (store: %s)", (isStored) =>

@@ -3,7 +3,7 @@ import { runCaught } from "../../../../kernel/user-code.ts";
 import { Value } from "../../../../kernel/values/value.ts";
 import type { RunQueue } from "../../../../runtime/scheduling/run-queue.ts";
 import type { Span } from "../../../../runtime/telemetry/tracer.ts";
-import { NOT_STARTED } from "../../messages.ts";
+import { ID_REUSED, NOT_STARTED } from "../../messages.ts";
 import type { Turn } from "../../turn.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { droppedAnswerError, readFailure } from "./answers.ts";
@@ -16,8 +16,6 @@ import type { Snapshot } from "./snapshot.ts";
 const WAITING_BYTES = { call: 1_024, effect: 256 } as const;
 
 const EFFECT_FAILED = "A self.after() callback of an object threw an error.";
-const ID_REUSED =
-  "An earlier call had this id and other arguments, so this call was not run. Give each call its own id.";
 /** An arrow function without parameters. Unlike other functions of length 0, it has no way to see an argument. */
 const IGNORES_ARGUMENTS = /^(?:async\s*)?\(\s*\)\s*=>/;
 

@@ -1,5 +1,6 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { groupOf, hostMetaOf } from "../../../../../../src/features/objects/host-meta.ts";
+import { shardOf } from "../../../../../../src/features/objects/shards.ts";
 import {
   type Claimed,
   type ClusterNode,
@@ -101,6 +102,52 @@ test("a host with the states serves again beside a refused one", async () => {
   await shells.until(b.drain());
   c.host(Counter, { store });
   expect([await addAll(shells, c), isAble(a)]).toEqual([all(2), false]);
+});
+
+/** Returns a cluster in which `b` serves from a wrong store, so that the hosts of the rollback, `a` and `c`, are refused. */
+async function withRollback() {
+  const store = memoryObjects();
+  const { nodes, shells } = await hostWith();
+  const [a, b, c] = nodes;
+  const first = a.host(Counter, { store });
+  await addAll(shells, c);
+  await shells.until(first.close());
+  b.host(Counter, { store: memoryObjects() });
+  for (const _ of ["first", "second"]) await addAll(shells, c);
+  for (const node of [a, c]) node.host(Counter, { store });
+  await shells.run(200);
+  expect([a, c].map(isAble)).toEqual([false, false]);
+  return { a, b, c, shells, store };
+}
+
+test("a rollback serves once the wrong host has drained", async () => {
+  const { a, b, c, shells } = await withRollback();
+  await shells.until(b.drain());
+  expect(await addAll(shells, c)).toEqual(all(2));
+  expect([a, c].map(isAble)).toEqual([true, true]);
+});
+
+test("if the wrong host goes without a drain, calls say why, and one new host ends all refusals", async () => {
+  const { a, b, c, shells, store } = await withRollback();
+  await shells.until(b.stop());
+  await expect(shells.until(c.object(Counter, "1").add())).rejects.toThrow(
+    `and ${b.id} use different stores`,
+  );
+  (await shells.start("d")).host(Counter, { store });
+  expect(await addAll(shells, c)).toEqual(all(2));
+  expect([a, c].map(isAble)).toEqual([true, true]);
+});
+
+test("a refused host serves once the states are in its store", async () => {
+  const { a, b, other, shells, store } = await withRefusedHost();
+  await shells.until(b.drain());
+  await shells.run(5_000);
+  expect(isAble(a)).toBe(false);
+  const id = { type: "counter", key: "1", shard: shardOf("counter", "1") };
+  const { turn } = (await other.claim(id, undefined)) as Claimed;
+  await other.save(id, turn, 1, await store.read?.(id));
+  await shells.run(10_000);
+  expect(await shells.until(a.object(Counter, "1").add())).toBe(2);
 });
 
 test("the store can change once all hosts have stopped", async () => {

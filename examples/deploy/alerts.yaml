@@ -100,7 +100,7 @@ groups:
           summary: Some nodes do not see all the others.
           description: Check NATS, and that all nodes have the same cluster name and secret. Run rollcall doctor.
 
-      # app.mjs sets requireLeases: false, so its pods stay ready in this outage.
+      # Pods that have reached the lease servers once stay ready in this outage.
       - alert: RollcallNoLeaseMajority
         expr: rollcall_lease_servers{which="reached"} < ignoring (which) rollcall_lease_servers{which="needed"}
         for: 1m

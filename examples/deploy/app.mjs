@@ -60,8 +60,6 @@ const probes = await startProbes(node, {
   processMetrics: true,
   // If you add services, a release whose `ready` check never succeeds does not replace a healthy one.
   waitForServices: true,
-  // If you add strict names, an outage of the lease servers does not take all nodes out of service. alerts.yaml reports it.
-  requireLeases: false,
 });
 console.log(`Serving on port ${server.address().port}, with probes at ${probes.url}`);
 

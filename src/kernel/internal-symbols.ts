@@ -16,6 +16,8 @@ export const CHECK_SHARE = Symbol.for("rollcall.checkShare");
 export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 /** A method of a node: see `startingServicesOf`. */
 export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
+/** A method of a node: see `leaseProblemOf`. */
+export const LEASE_PROBLEM = Symbol.for("rollcall.leaseProblem");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
 /** A method of a node: see `onMissedNode`. */
@@ -176,6 +178,11 @@ export function onMissedNode(node: object, run: () => void, signal: AbortSignal)
 /** Returns the services that have an instance on this node whose `ready` check has never succeeded. */
 export function startingServicesOf(node: object): readonly string[] {
   return (node as { [STARTING_SERVICES]?: () => readonly string[] })[STARTING_SERVICES]?.() ?? [];
+}
+
+/** Says why the node's lease servers have not worked yet: it has reached no majority of them, or its peers use other ones. */
+export function leaseProblemOf(node: object): string | undefined {
+  return (node as { [LEASE_PROBLEM]?: () => string | undefined })[LEASE_PROBLEM]?.();
 }
 
 /** The objects that one user has caused to run. */

@@ -2,7 +2,7 @@ import { groupOf, hostMetaOf } from "../../api/inside.ts";
 import type { Process } from "../../index.ts";
 import { messageOf, TimeoutError } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
-import { asInternal, startingServicesOf } from "../../kernel/internal-symbols.ts";
+import { asInternal, isOffBus, leaseProblemOf, startingServicesOf } from "../../kernel/internal-symbols.ts";
 import { monotonicNow, pause, waitAtMost } from "../../kernel/time/clock.ts";
 import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/time/retry-delay.ts";
 import type { ServiceBase } from "./base.ts";
@@ -24,6 +24,7 @@ interface Health {
 interface Conditions {
   readonly waitForServices: boolean;
   readonly requireLeases: boolean;
+  readonly requireBus: boolean;
 }
 
 type Base = Pick<ServiceBase, "node" | "clock" | "hasLeaseServers">;
@@ -31,7 +32,7 @@ type Base = Pick<ServiceBase, "node" | "clock" | "hasLeaseServers">;
 /** How long a readiness result is cached, because the checks are not free. */
 const CACHE_MS = 500;
 const CHECK_TIMEOUT_MS = 2_000;
-/** A check waits this long for a store's first answer, a `ready` check or the topics' connection, so that a healthy node is ready at once. */
+/** A check waits this long for a store's first answer, a `ready` check, the leases or the topics, so that a healthy node is ready at once. */
 const STARTUP_WAIT = { polls: 25, everyMs: 20 } as const;
 
 /** Checks whether the node is ready to accept work. */
@@ -61,7 +62,7 @@ export class Readiness {
     base: Base,
     name: string,
     self: Process,
-    conditions: Conditions = { waitForServices: false, requireLeases: true },
+    conditions: Conditions = { waitForServices: false, requireLeases: true, requireBus: true },
   ): Promise<Readiness> {
     try {
       const scope = await base.node.scope(SERVICE_SCOPE);
@@ -101,7 +102,7 @@ export class Readiness {
     if (this.#isLeaving)
       return { ready: false, checks: [{ name: "staying", ok: false, detail: "The node is shutting down." }] };
     const checks: Check[] = await Promise.all([
-      check("bus", "The bus accepts messages.", () => this.#checkBus()),
+      this.#checkBus(),
       check("self", "The node answers a call to itself.", () =>
         this.#base.node.call(
           { name: this.#name, scope: SERVICE_SCOPE },
@@ -118,8 +119,16 @@ export class Readiness {
     return { ready: checks.every(({ ok }) => ok), checks };
   }
 
+  /** A bus that is not required is not waited for either, or its outage could still run into the timeout of a probe. */
+  async #checkBus(): Promise<Check> {
+    if (this.#conditions.requireBus)
+      return check("bus", "The bus accepts messages.", () => this.#awaitFlush());
+    const state = isOffBus(this.#base.node) ? "not connected" : "connected";
+    return { name: "bus", ok: true, detail: `The bus is ${state}, and not required.` };
+  }
+
   /** Allows more than `CHECK_TIMEOUT_MS` only for a distant bus, so that a probe learns of a stall before its own timeout. */
-  async #checkBus(): Promise<void> {
+  async #awaitFlush(): Promise<void> {
     const flushed = this.#flush().then(() => true);
     const limitMs = Math.max(CHECK_TIMEOUT_MS, retryDelayMs(this.#busRoundTripMs, 0));
     await waitAtMost(this.#base.clock, limitMs, flushed);
@@ -135,14 +144,18 @@ export class Readiness {
 
   /**
    * The tables were in sync when the node started, and stay in sync while it can reach other nodes. If its only peer is silent,
-   * that peer may be at fault. If all of several peers are silent, this node is.
+   * that peer may be at fault. If all of several peers are silent, this node is, or the bus.
    */
   #checkTables(): Check {
     const { node } = this.#base;
     const others = node.nodes().filter(({ id }) => id !== node.id);
     const reachable = others.filter(({ state }) => state === "up").length;
     const detail = `${reachable} of ${others.length} other nodes are reachable.`;
-    return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
+    return {
+      name: "tables",
+      ok: !this.#conditions.requireBus || others.length <= 1 || reachable > 0,
+      detail,
+    };
   }
 
   /**
@@ -162,7 +175,9 @@ export class Readiness {
   }
 
   #checkTopics(): Promise<readonly Check[]> {
-    return this.#poll("topics", () => this.#base.node.stats().topicProblem ?? undefined);
+    return this.#poll("topics", () =>
+      this.#conditions.requireBus ? (this.#base.node.stats().topicProblem ?? undefined) : undefined,
+    );
   }
 
   /** As with stores, a failure after the first success does not count. */
@@ -187,13 +202,18 @@ export class Readiness {
     return result.ok ? [] : [result];
   }
 
-  #checkLeases(): Check {
-    if (!this.#base.hasLeaseServers)
-      return { name: "leases", ok: true, detail: "No lease servers are configured." };
-    const { needed, reached, servers } = this.#base.node.stats().leases;
+  /** As with stores, a failure after the first success does not count. */
+  async #checkLeases(): Promise<Check> {
+    const { hasLeaseServers, node } = this.#base;
+    if (!hasLeaseServers) return { name: "leases", ok: true, detail: "No lease servers are configured." };
+    const [failed] = this.#conditions.requireLeases
+      ? await this.#poll("leases", () => leaseProblemOf(node))
+      : [];
+    const { needed, reached, servers } = node.stats().leases;
     if (servers === 0) return { name: "leases", ok: true, detail: "No strict name has been used yet." };
     const detail = `${reached} of ${servers} lease servers are available (${needed} needed).`;
-    return { name: "leases", ok: reached >= needed || !this.#conditions.requireLeases, detail };
+    if (failed === undefined) return { name: "leases", ok: true, detail };
+    return { ...failed, detail: `${detail} ${failed.detail}` };
   }
 }
 

@@ -34,7 +34,7 @@ describe("readiness", () => {
     await expectReadiness(client, 200, []);
   });
 
-  test("readiness fails while a majority of the lease servers is down, and then recovers", async () => {
+  test("readiness waits for a majority of the lease servers, and outlasts their later outage", async () => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => RedisServer.start()));
     try {
       await using fixture = await ServiceFixture.start();
@@ -42,12 +42,14 @@ describe("readiness", () => {
         servers.map(({ url }) => url),
         { ttlMs: 2_000 },
       );
-      const { client } = await fixture.serve({}, { leases });
-      await expectReadiness(client, 200, []);
       for (const server of servers.slice(1)) server.signal("SIGSTOP");
+      const { client } = await fixture.serve({}, { leases });
       await expectReadiness(client, 503, ["leases"]);
       for (const server of servers.slice(1)) server.signal("SIGCONT");
       await expectReadiness(client, 200, []);
+      for (const server of servers.slice(1)) await server.kill();
+      await eventually(async () => JSON.stringify((await client.get("/readyz")).body).includes("1 of 3"));
+      expect((await client.get("/readyz")).status).toBe(200);
     } finally {
       for (const server of servers) await server[Symbol.asyncDispose]();
     }

@@ -96,6 +96,21 @@ test.each([
   await expect(probe("/readyz", { requireLeases: "no" as never })).rejects.toThrow("true or false");
 });
 
+test.each([
+  ["startProbes", startProbes],
+  ["startService", startService],
+])("%s with requireBus: false is ready without the bus", async (_, start) => {
+  await using bus = await NatsServer.start();
+  await using node = await startNode({ cluster: "probes", bus: natsBus({ servers: bus.url }) });
+  await using strict = await start(node, { port: 0 });
+  await using lenient = await start(node, { port: 0, requireBus: false });
+  await bus.kill();
+  await eventually(async () => (await statusOf(`${strict.url}/readyz`)) === 503);
+  const response = await fetch(`${lenient.url}/readyz`);
+  expect(`${response.status} ${await response.text()}`).toMatch(/^200.*not connected, and not required/s);
+  await bus.run();
+});
+
 describe("startProbes", () => {
   test("the health probe server serves health checks and metrics, but not the API", async () => {
     await using node = await newNode();

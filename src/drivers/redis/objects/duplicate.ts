@@ -6,6 +6,7 @@ import { realClock } from "../../../kernel/time/real-clock.ts";
 import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { Redis } from "../client/connection.ts";
 import { type Channel, CONNECT_MS, RedisAccess, type Target } from "./access.ts";
+import { ClusterServers, type Seed } from "./cluster-servers.ts";
 import { RedisFailure } from "./failure.ts";
 
 /** A `Redis` or `Cluster` client of `ioredis`. */
@@ -47,6 +48,8 @@ const CLUSTER = {
   retryDelayOnTryAgain: 1,
   // Commands must wait for the first connection to each server.
   enableOfflineQueue: true,
+  // That check asks a random server, which may be down although the store does not need it.
+  enableReadyCheck: false,
   scaleReads: "master",
   shardedSubscribers: false,
   slotsRefreshInterval: 0,
@@ -57,6 +60,7 @@ export class DuplicateClient extends RedisAccess {
   readonly label = "(of the given client)";
   readonly isCluster: boolean;
   readonly #client: unknown;
+  readonly #servers = new ClusterServers();
 
   constructor(client: RedisClient) {
     super();
@@ -64,8 +68,20 @@ export class DuplicateClient extends RedisAccess {
     this.isCluster = valueAt(client, ["isCluster"]) === true;
   }
 
+  /** The client's own seeds come first, because they may lead to another cluster by now. */
   protected async connect(onEnd: () => void): Promise<Channel> {
-    const client = this.#duplicate();
+    try {
+      return await this.#connectTo([], onEnd);
+    } catch (error) {
+      const { seeds } = this.#servers;
+      if (seeds.length === 0) throw error;
+      return this.#connectTo(seeds, onEnd).catch(() => Promise.reject(error));
+    }
+  }
+
+  /** @param seeds in place of those of a `Cluster` client, unless it is empty */
+  async #connectTo(seeds: readonly Seed[], onEnd: () => void): Promise<Channel> {
+    const client = this.#duplicate(seeds);
     let reason: unknown;
     client.on("error", (error: unknown) => (reason ??= error));
     let isOpen = false;
@@ -95,7 +111,11 @@ export class DuplicateClient extends RedisAccess {
     // A `Cluster` that is down ends without settling its `connect`.
     const ended = new Promise((_, reject) => client.once("end", () => reject(new Error("It is down."))));
     const limitMs = CONNECT_MS + SENTINEL_MS * (client.options.sentinels?.length ?? 0);
-    await withDeadline(limitMs, () => Promise.race([client.connect(), ended])).catch((error: unknown) => {
+    const open = async () => {
+      await client.connect();
+      if (this.isCluster) await this.#servers.learn(client, seeds.length > 0);
+    };
+    await withDeadline(limitMs, () => Promise.race([open(), ended])).catch((error: unknown) => {
       void close();
       // The reply to an unknown command repeats its arguments, which may be a password.
       const texts = causesOf(reason ?? error).map((cause) => messageOf(cause).split(", with args")[0]);
@@ -106,11 +126,11 @@ export class DuplicateClient extends RedisAccess {
     return channel;
   }
 
-  #duplicate(): Redis {
+  #duplicate(seeds: readonly Seed[]): Redis {
     const client = this.#client as { duplicate(...settings: unknown[]): Redis };
     if (this.isCluster) {
       const redisOptions = { ...Object(valueAt(client, ["options", "redisOptions"])), ...CONNECTION };
-      return client.duplicate([], { ...CLUSTER, redisOptions });
+      return client.duplicate([...seeds], { ...CLUSTER, redisOptions });
     }
     // The options lack a database that the program has selected since, and the sentinels that were discovered.
     const known = this.channel?.client ?? client;

@@ -180,6 +180,38 @@ test("the object store checks the settings of the Redis Cluster node that holds 
   await expect(take(redisObjects(cluster), ID)).rejects.toThrow("allkeys-lru");
 });
 
+/** A lazy client whose only seed is a proxy, and a store that has used it and has closed its idle connections. */
+async function useThroughSeed(behind: RedisServer) {
+  const seed = await TcpProxy.start(behind.port);
+  onTestFinished(() => seed[Symbol.asyncDispose]());
+  const cluster = new Cluster([{ host: "127.0.0.1", port: seed.port }], { lazyConnect: true });
+  const store = open(cluster);
+  await eventually(() => take(store, ID).then(Boolean, () => false));
+  await store[Symbol.asyncDispose]();
+  return { seed, store };
+}
+
+test("a lazy Redis Cluster client outlives its seed, and its idle connections still close", async () => {
+  const { seed, store } = await useThroughSeed(source);
+  await seed[Symbol.asyncDispose]();
+  await take(store, ID);
+  await eventually(async () => !String(await target.ask("CLIENT", "LIST")).includes("cmd=eval"));
+  await take(store, ID);
+});
+
+test("a remembered address of a Redis Cluster is not used once another cluster has it", async () => {
+  const config = `appendonly yes\nappendfsync always\ncluster-enabled yes\ncluster-announce-ip 127.0.0.1\ncluster-port ${await freePort()}`;
+  await using only = await RedisServer.start({ config });
+  await only.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383");
+  const { seed, store } = await useThroughSeed(only);
+  await seed[Symbol.asyncDispose]();
+  await only.ask("FLUSHALL");
+  await only.ask("CLUSTER", "RESET", "HARD");
+  await only.ask("CLUSTER", "ADDSLOTSRANGE", "0", "16383");
+  await eventually(async () => String(await only.ask("CLUSTER", "INFO")).includes("cluster_state:ok"));
+  await expect(take(store, ID)).rejects.toThrow("Cannot connect");
+});
+
 test("during a Redis Cluster slot migration, object saves succeed unless they change the object's alarm", async () => {
   const store = redisObjects(await newCluster());
   const { turn } = await take(store, ID);

@@ -104,7 +104,10 @@ export class LeaseReplica {
     // A new leader's wall clock may be behind. Only reservations, and so only fairness, depend on this time.
     data.seenMs = Math.max(data.seenMs, writtenMs);
     data.configuration ??= configuration;
-    if (data.configuration !== configuration) return { kind: "misconfigured", theirs: data.configuration };
+    if (data.configuration !== configuration) {
+      const [session] = this.#activity.keys();
+      return { kind: "misconfigured", theirs: data.configuration, session };
+    }
     switch (request.kind) {
       case "expire":
         if (isCurrent && this.#activity.get(request.session)?.keptAt === request.keptAt)

@@ -6,15 +6,13 @@ import type { LeaseRequest } from "../../lease/requests.ts";
 import { leaseTimes } from "../../lease/settings.ts";
 import { RedisLink } from "./leases/link.ts";
 import { checkRedisLeases, type RedisLeasesOptions, type RedisLeasesSettings } from "./leases/options.ts";
+import { LAYOUT } from "./leases/script/state.ts";
 
 /**
  * Bounds of the silence timeout, in milliseconds. After it, the link gives a connection up even if it has no replacement: the
  * server's sessions are lost by then, or nearly.
  */
 const SILENCE_TIMEOUT_MS = { min: 1_000, max: 10_000 } as const;
-
-/** Version of the data layout on the servers. Changes when older nodes could not work with the new layout. */
-const LAYOUT = 1;
 
 const SINGLE_SERVER_WARNING =
   "Only one Redis server is configured. If it goes down, all strict names are lost. Use three independent servers in production.";
@@ -81,6 +79,7 @@ class RedisLinks implements LeaseLinks {
           stateKey: `rollcall:{${namespace}}:state`,
           ttlMs: lease.ttlMs,
           acceptReplicas: settings.acceptReplicas,
+          isAlone: addresses.length === 1,
           digest: createHash("sha256").update(configuration).digest("hex").slice(0, 16),
         },
         options,

@@ -24,6 +24,8 @@ interface LinkSettings extends ConnectionSettings {
   readonly stateKey: string;
   readonly ttlMs: number;
   readonly acceptReplicas: boolean;
+  /** True if the store has no other server. */
+  readonly isAlone: boolean;
   /** Rounded up. */
   readonly guardMs: number;
   /** The server list, the settings and this server's index. Each request carries only the `digest` of this string. */
@@ -92,9 +94,10 @@ export class RedisLink {
   send(id: number, request: LeaseRequest): void {
     const open = this.#open;
     if (open === undefined) return;
-    const { acceptReplicas, configuration, digest, guardMs, nonce, stateKey, ttlMs } = this.#settings;
+    const { acceptReplicas, configuration, digest, guardMs, isAlone, nonce, stateKey, ttlMs } =
+      this.#settings;
     this.#requestCount += 1;
-    const link = `${digest}\0${ttlMs}\0${guardMs}\0${acceptReplicas}\0${nonce}.${this.#requestCount}`;
+    const link = `${digest}\0${ttlMs}\0${guardMs}\0${acceptReplicas}\0${isAlone}\0${nonce}.${this.#requestCount}`;
     const args = [1, stateKey, ...argumentsOf(request, link, configuration)];
     this.#execute(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }

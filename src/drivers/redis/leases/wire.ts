@@ -18,8 +18,8 @@ import type { Argument } from "../client/connection.ts";
 /**
  * Returns the script's `ARGV`. Each argument costs client and server time, so the first has all fields that requests share.
  *
- * @param link the digest, `ttlMs`, `guardMs`, `acceptReplicas` and a nonce, separated by zero bytes
- * @param configuration the full configuration, which the first `recover` stores
+ * @param link the digest, `ttlMs`, `guardMs`, `acceptReplicas`, `isAlone` and a nonce, separated by zero bytes
+ * @param configuration the full configuration, which `recover` or a successor's `open` stores
  */
 export function argumentsOf(request: LeaseRequest, link: string, configuration: string): readonly Argument[] {
   const sender = "session" in request ? `${request.session}\0${request.connection}` : "\0";
@@ -27,6 +27,7 @@ export function argumentsOf(request: LeaseRequest, link: string, configuration: 
   if ("items" in request) return [header, packItems(request.items)];
   if (request.kind === "recover")
     return [header, request.guard, request.floor, request.first ? 1 : 0, configuration];
+  if (request.kind === "open") return [header, configuration];
   return request.kind === "read" ? [header, ...request.names] : [header];
 }
 
@@ -96,7 +97,11 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
     case "closed":
       return { kind };
     case "misconfigured":
-      return { kind: "misconfigured", theirs: text(first) };
+      return {
+        kind: "misconfigured",
+        theirs: text(first),
+        ...(second === undefined ? {} : { session: text(second) as SessionId }),
+      };
     case "acquired": {
       const requested = request.kind === "acquire" ? request.items : [];
       const items = list(first);

@@ -84,6 +84,15 @@ test.concurrent("a single server gets no new stream while another address is sil
   await expectUsable({ servers });
 });
 
+test.concurrent("a refused node goes on when the second address leads to its own server", async () => {
+  const [server, other] = [await single(), await single()];
+  const proxy = own(await TcpProxy.start(other.port));
+  const peer = ownPeer({ servers: [server.url, `nats://127.0.0.1:${proxy.port}`] });
+  await eventually(() => peer.warnings.join().includes(NOT_ONE_CLUSTER));
+  proxy.redirect(server.port);
+  await openPastNewLog(new SessionClient(peer, 0));
+});
+
 test("a host name must not lead to two single servers", async () => {
   const [server, other] = [await single(), await single()];
   const proxy = own(await TcpProxy.start(other.port, server.port, "127.0.0.2"));

@@ -106,6 +106,7 @@ describe.concurrent("the procedures of docs/redis.md", () => {
     const next = await join(servers, { ttlMs: newMs }, warnings);
     await expect(next.strictNames.withLock("free", () => {}, { timeoutMs: 500 })).rejects.toThrow();
     await eventually(() => warnings.join().includes("different settings"));
+    expect(warnings.join()).toContain(node.id);
     await register(node, "free");
     await node.drain();
     await restart(servers);

@@ -54,9 +54,9 @@ test("lease requests are not sent to Redis until the connection handshake has fi
   send(3);
   const [first, second] = client().requests.map(({ args }) => args.join("\0").split("\0"));
   const key = expect.stringMatching(/^rollcall:\{.+\}:state$/);
-  const settings = [second?.[1], "10000", "10350", "false"];
-  expect(first?.slice(0, 7)).toEqual([key, ...settings, expect.any(String), "status"]);
-  expect(first?.[5]).not.toBe(second?.[5]);
+  const settings = [second?.[1], "10000", "10350", "false", "false"];
+  expect(first?.slice(0, 8)).toEqual([key, ...settings, expect.any(String), "status"]);
+  expect(first?.[6]).not.toBe(second?.[6]);
   await reply(0, ["ready", 0]);
   await reply(1, ["nonsense"]);
   expect(events).toEqual(["up 0", "2 ready", expect.stringMatching(/^3 .*nonsense/)]);

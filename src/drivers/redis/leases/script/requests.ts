@@ -34,6 +34,7 @@ if kind == 'recover' then return { 'ready', whole(max) } end`;
 
 /** Executes a request of a live or new session, and sets `reply`. */
 const IN_SESSION = `
+if former and kind == 'open' then call('HSET', stateKey, 'from', '0', 'digest', digest, 'configuration', ARGV[2]) end
 local isRenewal = kind == 'open' or kind == 'renew'
 if isRenewal or kind == 'acquire' or kind == 'attach' then
   call('SET', sessionKey, connection, 'PX', ttlText)

@@ -1,3 +1,24 @@
+/** Version of the data layout on the servers. Changes when older nodes could not work with the new layout. */
+export const LAYOUT = 1;
+
+/**
+ * Refuses a node with other settings, unless it is a **successor**: both settings list one server, and no session is live. With
+ * several servers, each would decide alone, and two settings could each get some.
+ *
+ * A successor stores its settings with `open` or `recover`, so only when no node can rely on a lease under the former ones. Until then
+ * the state keeps its meaning for those, also in the script of an earlier release.
+ */
+const OTHER_SETTINGS = `
+local former, formerGuardMs
+if not empty and storedDigest ~= digest then
+  local theirs = call('HGET', stateKey, 'configuration')
+  local last = call('ZREVRANGE', prefix .. 'sessions', '0', '0')[1]
+  local live = last and call('PTTL', prefix .. 'session:' .. last) ~= -2 and last
+  former = isAlone == 'true' and not live and cjson.decode(theirs)
+  if not former or former.layout ~= ${LAYOUT} or #former.servers ~= 1 then return { 'misconfigured', theirs, live or nil } end
+  formerGuardMs = math.ceil(former.ttlMs * (1 + former.clockRateBound) + former.serverStepMs)
+end`;
+
 /**
  * First part of the script: the setup that runs for every request. `KEYS[1]` is the key of the server's state, and all other keys
  * are derived from it. `ARGV[1]` is a list of strings that each end with a zero byte. `nonce` is unique, and names a new guard.
@@ -7,7 +28,7 @@
 export const STATE = String.raw`
 local call, stateKey = redis.call, KEYS[1]
 local prefix = string.sub(stateKey, 1, -6) -- without "state"
-local digest, ttlText, guardMs, acceptReplicas, nonce, kind, session, connection = struct.unpack('ssssssss', ARGV[1])
+local digest, ttlText, guardMs, acceptReplicas, isAlone, nonce, kind, session, connection = struct.unpack('sssssssss', ARGV[1])
 local ttl = ttlText + 0
 
 -- As integers where these have 64 bits: that spares the formatting of floats.
@@ -24,10 +45,7 @@ local storedDigest, storedId, storedSwitches, needsFloor, from, seen, floor, max
 needsFloor, from, seen, floor, max = needsFloor ~= '0', (from or 0) + 0, (seen or 0) + 0, (floor or 0) + 0, (max or 0) + 0
 local empty = not storedDigest
 
--- Before anything is written: the times of somebody with another configuration mean nothing here.
-if not empty and storedDigest ~= digest then
-  return { 'misconfigured', call('HGET', stateKey, 'configuration') }
-end
+-- Before anything is written: the times of somebody with another configuration mean nothing here.${OTHER_SETTINGS}
 
 local replication = call('INFO', 'replication')
 if string.find(replication, 'role:slave', 1, true) then return redis.error_reply('READONLY it is a replica') end
@@ -63,14 +81,31 @@ if not (hasId and string.find(replication, 'master_replid:' .. storedId .. '\r',
   update = { 'replication', id, 'switches', switches, 'run', run, unpack(update) }
 end
 
-if isOther or now < seen or now - seen > ttl / 2 then
-  needsFloor = needsFloor or isOther
+-- If the former settings call for a guard, a successor begins one of that length. It needs a floor, so that the
+-- successor's pauses, which may be silences by the former ttlMs, do not begin it again.
+local mustExtend
+if former and needsFloor then
+  local guard, extended, extendedMs = unpack(call('HMGET', stateKey, 'guard', 'extendedGuard', 'extendedMs'))
+  mustExtend = guardMs + 0 > (extended == guard and extendedMs + 0 or formerGuardMs)
+elseif former then
+  mustExtend = now - seen > former.ttlMs / 2 or now < from + formerGuardMs
+end
+
+if isOther or mustExtend or now < seen or now - seen > ttl / 2 then
+  local mayBeRestored = needsFloor or isOther
+  needsFloor = mayBeRestored or former ~= nil
   local guard = (run or call('HGET', stateKey, 'run')) .. '/' .. nonce
   local isSilence = not needsFloor and now > seen and seen >= from + guardMs
   -- With the guard's id, because the script of an earlier release begins guards without knowing of these fields.
   if isSilence then update = { 'silentGuard', guard, 'silentSince', whole(seen), unpack(update) } end
   from = now
-  update = { 'guard', guard, 'from', nowText, 'needsFloor', needsFloor and '1' or '0', unpack(update) }
+  if former then
+    -- A restored snapshot may be older than the last change of settings, so the successor's own leases may still be in use.
+    local extendedMs = math.max(formerGuardMs, guardMs + 0)
+    if mayBeRestored then from = now + extendedMs - formerGuardMs end
+    update = { 'extendedGuard', guard, 'extendedMs', whole(extendedMs), unpack(update) }
+  end
+  update = { 'guard', guard, 'from', whole(from), 'needsFloor', needsFloor and '1' or '0', unpack(update) }
 end
 
 -- The first write. When its memory is used up Redis refuses that, unless it is one that can take none; and lets pass what comes
@@ -88,7 +123,7 @@ end
 local longestMs = empty and (call('HGET', stateKey, 'longestGuard') or 0) + 0
 local isShorter = empty and longestMs > guardMs + 0
 if empty and not isShorter then call('HSET', stateKey, 'longestGuard', guardMs) end
-local periodMs = isShorter and longestMs + ttl or guardMs
+local periodMs = formerGuardMs or (isShorter and longestMs + ttl) or guardMs
 local guardLeftMs = math.max(0, from + periodMs - now)
 
 -- Floor and highest token are stored as soon as they change: should the script fail half-way, no token is forgotten.

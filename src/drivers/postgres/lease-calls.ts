@@ -5,7 +5,7 @@ import type { LeaseTables } from "./lease-setup.ts";
 import { LAYOUT } from "./lease-sql/call.ts";
 import { releaseOne } from "./lease-sql/one-name.ts";
 import { unexpected } from "./rows.ts";
-import { quoted } from "./tables.ts";
+import { quoted } from "./schemas.ts";
 
 type Item = { readonly name: string } & Partial<AcquireItem & { token: number; leave: boolean }>;
 type Request<Kind> = Extract<LeaseRequest, { kind: Kind }>;

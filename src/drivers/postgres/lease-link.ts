@@ -8,7 +8,7 @@ import { LeaseConnection } from "./lease-connection.ts";
 import { openLeaseTables } from "./lease-setup.ts";
 import { NAMES_PER_CALL } from "./lease-sql/limits.ts";
 import { OwnPool } from "./own-pool.ts";
-import type { Table } from "./tables.ts";
+import type { Table } from "./schemas.ts";
 
 interface LinkOptions extends CallOptions {
   readonly source: Pool | string;

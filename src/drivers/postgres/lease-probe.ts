@@ -1,10 +1,9 @@
 import { LeaseConnection } from "./lease-connection.ts";
-import { findLeaseServer } from "./lease-setup.ts";
+import { findLeaseServer, refuseSecondServer } from "./lease-setup.ts";
 import { checkPostgresLeases } from "./options.ts";
 import { OwnPool } from "./own-pool.ts";
 import { booleanOf, rowsOf, textOf } from "./rows.ts";
-import { SCHEMA_FOR_NEW_TABLE } from "./schemas.ts";
-import { quoted } from "./tables.ts";
+import { quoted, SCHEMA_FOR_NEW_TABLE } from "./schemas.ts";
 
 export interface LeaseProbe {
   readonly version: string;
@@ -53,6 +52,7 @@ async function probeTables(
     throw new Error(
       `${schema}.${table.name} is off the search_path. Add its schema to this user's path, or run postgresLeasesSql() in this cluster's own schema.`,
     );
+  refuseSecondServer(found, table.name);
   const states = quoted({ schema, name: `${table.name}_state` });
   const text = `SELECT FROM ${states} WHERE namespace = $1 AND settings IS NOT NULL LIMIT 1`;
   const isUsed = rowsOf(await connection.query(text, [namespace])).length > 0;

@@ -1,4 +1,11 @@
-import { literal, OWN_SCHEMA, SCHEMA_FOR_NEW_TABLE, type Table, tablesNamed } from "./schemas.ts";
+import {
+  literal,
+  OWN_SCHEMA,
+  PLACED_BY_DEFAULT,
+  SCHEMA_FOR_NEW_TABLE,
+  type Table,
+  tablesNamed,
+} from "./schemas.ts";
 
 /** Makes nodes that start together create their tables one after the other. Its id is "rollcall" in ASCII. */
 const CREATION_LOCK = "pg_advisory_xact_lock(8245928655518264428)";
@@ -10,6 +17,15 @@ export const COMMIT_SYNCHRONOUSLY =
 /** Returns a dollar quote that the table's names cannot end. None is long enough to contain the padded one. */
 export function dollarQuote({ name, schema }: Table, tag: string): string {
   return `$${tag}${`${name}${schema}`.includes("$") ? "_".repeat(64) : ""}$`;
+}
+
+/** Returns the part of a `migration` that marks a new table with `PLACED_BY_DEFAULT`, if that is true. */
+export function markPlacement(table: Table, firstColumn: string): string {
+  if (table.schema !== undefined) return "";
+  return `
+  IF target = '${OWN_SCHEMA}' THEN
+    COMMENT ON COLUMN ${firstColumn} IS '${PLACED_BY_DEFAULT}';
+  END IF;`;
 }
 
 /**

@@ -6,6 +6,12 @@ import pg from "pg";
 /** The schema for new tables that would otherwise go into `public`. */
 export const OWN_SCHEMA = "rollcall";
 
+/**
+ * Marks a table that is in Rollcall's schema although `table` names none. It is the comment on the first column, because
+ * 0.10.0 reads the table's comment.
+ */
+export const PLACED_BY_DEFAULT = "Rollcall chose the schema of this table";
+
 export interface Table {
   /** If undefined, `tablesNamed` and `SCHEMA_FOR_NEW_TABLE` decide. */
   readonly schema: string | undefined;

@@ -38,10 +38,12 @@ export function statementsFor(object: string) {
     claim: `INSERT INTO ${object} AS o (type, key, shard, token, turn, emptied_at)
 SELECT $1::text, $2::text, $3::int, coalesce($4::bigint, 0), ${NOW}, now()
 WHERE ${BRIEF_LOCK_WAIT} AND ${DURABLE}
-ON CONFLICT (type, key) DO UPDATE SET shard = excluded.shard, token = greatest(o.token, excluded.token), turn = ${NEXT_TURN},
+ON CONFLICT (type, key) DO UPDATE SET shard = excluded.shard, token = greatest(o.token, excluded.token),
+  turn = ${NEXT_TURN},
   seq = 0, emptied_at = CASE WHEN o.emptied_at IS NOT NULL THEN now() END
 WHERE $4::bigint IS NULL OR o.token <= $4::bigint
-RETURNING turn::text, version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length`,
+RETURNING turn::text, version::text, alarm_ms::text AS alarm,
+  encode(state, 'base64') AS state, octet_length(state)::text AS length`,
     token: `SELECT token::text FROM ${object} WHERE type = $1 AND key = $2`,
     save: `${update} FROM ${saves} WHERE ${accepts} AND ${BRIEF_LOCK_WAIT} AND ${DURABLE} RETURNING s.place::text`,
     // The server plans and runs this in half the time that it takes for a batch of one.
@@ -55,12 +57,17 @@ RETURNING '1' AS place`,
 WHERE ${accepts} AND ${DURABLE} RETURNING s.place::text`,
     // Checks whether saves that updated no row were only skipped because of a lock.
     acceptable: `SELECT (EXISTS (SELECT FROM ${object} AS o WHERE ${accepts}))::text AS acceptable
-FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) WITH ORDINALITY AS s (type, key, turn, seq, place) ORDER BY s.place`,
-    due: `SELECT key, alarm_ms::text AS alarm FROM ${object} WHERE type = $1 AND shard = $2 AND alarm_ms < $3 ORDER BY alarm_ms LIMIT $4`,
+FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bigint[]) WITH ORDINALITY AS s (type, key, turn, seq, place)
+ORDER BY s.place`,
+    due: `SELECT key, alarm_ms::text AS alarm FROM ${object}
+WHERE type = $1 AND shard = $2 AND alarm_ms < $3 ORDER BY alarm_ms LIMIT $4`,
     // One index lookup per shard, however many alarms there are.
     dueShards: `SELECT s.shard::text FROM generate_series(0, ${SHARDS - 1}) AS s (shard)
-WHERE (SELECT min(alarm_ms) FROM ${object} AS o WHERE o.type = $1 AND o.shard = s.shard AND o.alarm_ms IS NOT NULL) < $2`,
-    read: `SELECT version::text, alarm_ms::text AS alarm, encode(state, 'base64') AS state, octet_length(state)::text AS length
+WHERE (
+  SELECT min(alarm_ms) FROM ${object} AS o WHERE o.type = $1 AND o.shard = s.shard AND o.alarm_ms IS NOT NULL
+) < $2`,
+    read: `SELECT version::text, alarm_ms::text AS alarm,
+  encode(state, 'base64') AS state, octet_length(state)::text AS length
 FROM ${object} WHERE type = $1 AND key = $2`,
     // Walks the primary key. In most collations a prefix is no range of it, so rows are filtered, and the last one is the cursor.
     // The subquery hides the limit. Otherwise the planner sorts all rows for each page until an imported table has statistics.

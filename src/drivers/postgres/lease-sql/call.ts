@@ -1,4 +1,4 @@
-import { CLOCK_MS, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
+import { CLOCK_MS, COMMIT_AT_ONCE, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
 import { NAMES_PER_CALL, SWEEP_MS } from "./limits.ts";
 
 /** The version of the procedure's arguments and answer. Incremented for changes that older nodes cannot handle. */
@@ -41,7 +41,10 @@ BEGIN
   clock_ms := ${CLOCK_MS};
   SELECT max_token, sweep_ms + ${SWEEP_MS.written}
   INTO floor, sweep_at_ms
-  FROM (SELECT *, ${IS_INTACT} AS is_intact ${NEWEST_STATE}) AS state
+  FROM (
+    SELECT *, ${IS_INTACT} AS is_intact
+    ${NEWEST_STATE}
+  ) AS state
   WHERE is_intact AND settings = given AND clock_ms >= now_ms AND clock_ms < valid_until_ms
     AND EXISTS (SELECT FROM rollcall_lease WHERE key = space);
   IF NOT FOUND THEN
@@ -97,12 +100,16 @@ BEGIN
   IF previous.settings <> given
     AND EXISTS (SELECT FROM rollcall_lease_session WHERE namespace = space AND expires_ms > clock_ms)
   THEN
+    PERFORM ${COMMIT_AT_ONCE};
     RETURN jsonb_build_object('theirs', previous.settings::text);
   END IF;
 
   -- This row is missing if a crash or a failover has emptied the unlogged tables.
   INSERT INTO rollcall_lease (key, version) VALUES (space, 0) ON CONFLICT DO NOTHING;
-  has_forgotten := FOUND OR (SELECT ${IS_INTACT} ${NEWEST_STATE}) IS NOT true;
+  has_forgotten := FOUND OR (
+    SELECT ${IS_INTACT}
+    ${NEWEST_STATE}
+  ) IS NOT true;
   state := rollcall_lease_advance_state(previous, given, has_forgotten, clock_ms);
   state := rollcall_lease_sweep_names(state, previous.sweep_ms);
   sweep_at_ms := state.sweep_ms + ${SWEEP_MS.written};
@@ -144,7 +151,8 @@ BEGIN
     COMMIT;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
-  answer := pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true);
+  answer := pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)
+    || ${COMMIT_AT_ONCE};
   answer := rollcall_lease_run_shared(space, settings, keys, requests);
   IF answer IS NULL THEN
     ROLLBACK AND CHAIN;

@@ -7,6 +7,12 @@ export function namespaceLock(namespace = "space"): string {
   return `hashtextextended('rollcall leases ' || ${namespace}, 0)`;
 }
 
+/**
+ * Lets the commit wait for no disk and no replica. Unlogged tables are not enough: reading the state or the catalog
+ * sometimes writes to the WAL, to prune a page or to set hint bits.
+ */
+export const COMMIT_AT_ONCE = "set_config('synchronous_commit', 'off', true)";
+
 /** Ends a query for the state of `space`. */
 export const NEWEST_STATE = "FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1";
 

@@ -1,4 +1,4 @@
-import { dollarQuote, migration } from "../migration.ts";
+import { dollarQuote, markPlacement, migration } from "../migration.ts";
 import { literal, quoted, type Table } from "../schemas.ts";
 import { CALL_ROUTINES } from "./call.ts";
 import { ITEMS_FUNCTION } from "./items.ts";
@@ -36,7 +36,7 @@ export function createLeaseServer(table: Table): string {
       });
   const body = withNames(`
 IF to_regclass('rollcall_lease') IS NULL THEN
-${CREATE_TABLES}
+${CREATE_TABLES}${markPlacement(table, "rollcall_lease.key")}
 ELSIF NOT EXISTS (
   SELECT FROM pg_attribute WHERE attrelid = to_regclass('rollcall_lease_state') AND attname = 'valid_until_ms'
 ) THEN

@@ -2,8 +2,8 @@ import { CLOCK_MS, ofSession } from "./fragments.ts";
 
 /** Executes any items of a request on the table of names. The caller has locked these names, or the whole namespace. */
 export const NAME_FUNCTIONS = `
--- Loads the names of the items without a result, applies all rules in memory, and stores what has changed. So a long queue is
--- rewritten only once. "highest_token" is set by "confirm" and "attach", which may lower a name's own token.
+-- Loads the names of the items without a result, applies all rules in memory, and stores what has changed. So a long
+-- queue is rewritten only once. "highest_token" is set by "confirm" and "attach", which may lower a name's own token.
 CREATE OR REPLACE FUNCTION rollcall_lease_apply_rules(
   space text, floor bigint, sweep_at_ms bigint, keys text[], kind text, session text, items jsonb,
   INOUT results text[], OUT highest_token bigint

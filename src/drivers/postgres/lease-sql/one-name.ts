@@ -1,6 +1,6 @@
 import { MAX_TOKEN } from "../../../lease/limits.ts";
 import { LAYOUT } from "./call.ts";
-import { CLOCK_MS, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
+import { CLOCK_MS, COMMIT_AT_ONCE, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
 import { SWEEP_MS } from "./limits.ts";
 import { FREE_COLUMNS, grantFreeName, grantNewName, HAS_NO_WAITERS } from "./uncontended.ts";
 
@@ -11,8 +11,8 @@ const IS_READ_COMMITTED = "current_setting('transaction_isolation') = 'read comm
 const USE_SCHEMA = "pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)";
 
 export const TAKE_ONE_PROCEDURE = `
--- An "acquire" with one item, and without a ticket above 0. It answers with the token and the address of the row, as "12 (0,3)".
--- In any other case than the usual one, it passes the request on to the general procedure.
+-- An "acquire" with one item, and without a ticket above 0. It answers with the token and the address of the row,
+-- as "12 (0,3)". In any other case than the usual one, it passes the request on to the general procedure.
 CREATE OR REPLACE PROCEDURE rollcall_lease_take_one(
   schema text, space text, given text, session text, sent_on bigint, wanted text, own_claim bigint,
   proposal bigint, own_value text, queued int, INOUT answer text
@@ -27,10 +27,13 @@ BEGIN
     answer := ${USE_SCHEMA}
       || set_config('enable_seqscan', 'off', true)
       || set_config('plan_cache_mode', 'force_generic_plan', true)
+      || set_config('lock_timeout', '0', true)
+      || ${COMMIT_AT_ONCE}
       || pg_advisory_xact_lock_shared(${namespaceLock()})::text
       || pg_advisory_xact_lock(hashtextextended(wanted, 0))::text;
     SELECT
-      ${IS_INTACT} AND int8range(now_ms, valid_until_ms) @> ${CLOCK_MS}
+      ${IS_INTACT}
+        AND int8range(now_ms, valid_until_ms) @> ${CLOCK_MS}
         AND max_token < ${MAX_TOKEN} AND sent_on = ${ofSession("connection")},
       greatest(proposal, max_token + 1),
       sweep_ms + ${SWEEP_MS.written}
@@ -73,6 +76,7 @@ export function releaseOne(table: string): string {
 SET ${FREE_COLUMNS}
 WHERE ctid = $1 AND holder = $3 AND claim = $4 AND token = $5 AND ${HAS_NO_WAITERS}
   AND ${IS_READ_COMMITTED}
+  AND ${COMMIT_AT_ONCE} IS NOT NULL
   AND pg_try_advisory_xact_lock_shared(${namespaceLock("$6")})
   AND pg_try_advisory_xact_lock(hashtextextended($2, 0))
 RETURNING '' AS answer`;

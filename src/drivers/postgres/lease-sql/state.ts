@@ -3,7 +3,8 @@ import { LOST_TOKENS, STATE_AGE, SWEEP_MS } from "./limits.ts";
 
 /** The state of a namespace, its guard and its sessions. The caller has locked the whole namespace. */
 export const STATE_FUNCTIONS = `
--- How long a server without a state has surely granted nothing. A new one may replace another, and a recovery may lose the state.
+-- How long a server without a state has surely granted nothing.
+-- A new one may replace another, and a recovery may lose the state.
 CREATE OR REPLACE FUNCTION rollcall_lease_idle_ms() RETURNS bigint LANGUAGE plpgsql AS $$
 BEGIN
   BEGIN
@@ -151,7 +152,8 @@ BEGIN
   END IF;
 END $$;
 
--- Replaces the stored state, and says how long calls may rely on it: not in a guard period, and not once a session may expire.
+-- Replaces the stored state, and says how long calls may rely on it:
+-- not in a guard period, and not once a session may expire.
 CREATE OR REPLACE FUNCTION rollcall_lease_save_state(previous rollcall_lease_state, state rollcall_lease_state)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
@@ -169,7 +171,8 @@ BEGIN
   DELETE FROM rollcall_lease_state WHERE namespace = previous.namespace AND version = previous.version;
   INSERT INTO rollcall_lease_state VALUES (state.*);
 
-  -- After a crash, the settings show that the namespace was used, and how long its leases were. The rest may be a little old.
+  -- After a crash, the settings show that the namespace was used, and how long its leases were.
+  -- The rest may be a little old.
   IF state.settings IS NOT DISTINCT FROM previous.settings THEN
     SET LOCAL synchronous_commit = off;
   ELSIF current_setting('synchronous_commit') = 'off' THEN

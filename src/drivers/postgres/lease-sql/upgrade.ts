@@ -40,8 +40,21 @@ LOOP
   EXECUTE statement;
 END LOOP;
 DROP PROCEDURE IF EXISTS rollcall_lease_call(int, text, text, jsonb, text[], jsonb, text);
+-- With their arguments, because a function of the program may have one of these names.
 DROP FUNCTION IF EXISTS
-  rollcall_lease_execute, rollcall_lease_save, rollcall_lease_admit, rollcall_lease_advance, rollcall_lease_unused_ms,
-  rollcall_lease_release, rollcall_lease_store, rollcall_lease_acquire, rollcall_lease_read, rollcall_lease_drop_dead,
-  rollcall_lease_reserve, rollcall_lease_enqueue, rollcall_lease_dequeue, rollcall_lease_place, rollcall_lease_waiter;
+  rollcall_lease_execute(text, jsonb, text[], jsonb),
+  rollcall_lease_save(rollcall_lease_state, rollcall_lease_state, rollcall_lease[], rollcall_lease[]),
+  rollcall_lease_admit(jsonb, jsonb, rollcall_lease_state),
+  rollcall_lease_advance(rollcall_lease_state, jsonb, text, bigint),
+  rollcall_lease_unused_ms(),
+  rollcall_lease_release(rollcall_lease, text, bigint, jsonb, bigint),
+  rollcall_lease_store(rollcall_lease, text, bigint, jsonb, text),
+  rollcall_lease_acquire(rollcall_lease, text, bigint, jsonb, bigint, jsonb, bigint),
+  rollcall_lease_read(rollcall_lease, jsonb, bigint),
+  rollcall_lease_drop_dead(rollcall_lease, text[]),
+  rollcall_lease_reserve(rollcall_lease, bigint),
+  rollcall_lease_enqueue(rollcall_lease, text, bigint, bigint),
+  rollcall_lease_dequeue(rollcall_lease, int),
+  rollcall_lease_place(rollcall_lease, text, bigint),
+  rollcall_lease_waiter(rollcall_lease, int);
 `;

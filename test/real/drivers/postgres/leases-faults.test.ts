@@ -23,6 +23,10 @@ import { connect, member, peerOf, refusalOf, start } from "./lease-clients.ts";
 const BRIEF = { ttlMs: 2_000 };
 const LONG = { ttlMs: LONG_TTL_MS };
 
+/** Puts off the next advance of the state, which locks the whole namespace. */
+const KEEP_STATE = `UPDATE rollcall_lease_state
+  SET valid_until_ms = now_ms + 60000, written_by = (txid_current() % 4294967296)::text::xid`;
+
 let server: PostgresServer;
 beforeAll(async () => {
   server = await PostgresServer.start();
@@ -165,9 +169,7 @@ test("a lock does not wait for a call about another name", async () => {
   const url = await newDatabase();
   const store = postgresLeases(url, { ttlMs: 600_000 });
   const [stuck, other, admin] = [await member(store, "a"), await member(store, "b"), await connect(url)];
-  // Put off the next advance of the state, which does wait for all calls.
-  await admin.query(`UPDATE rollcall_lease_state
-    SET valid_until_ms = now_ms + 60000, written_by = (txid_current() % 4294967296)::text::xid`);
+  await admin.query(KEEP_STATE);
   await admin.query("SELECT pg_advisory_lock(hashtextextended('default/x', 0))");
   const waiting = stuck.take("x");
   await eventually(async () => (await server.ask("SELECT FROM pg_locks WHERE NOT granted")).length > 0);
@@ -177,8 +179,24 @@ test("a lock does not wait for a call about another name", async () => {
   await waiting;
 });
 
+test("a short lock_timeout costs no connection", async () => {
+  const url = await newDatabase();
+  const store = postgresLeases(`${url}?options=${encodeURIComponent("-c lock_timeout=1")}`, {
+    ttlMs: 600_000,
+  });
+  const [holder, admin] = [await member(store, "a"), await connect(url)];
+  await admin.query("SELECT pg_advisory_lock(hashtextextended('default/x', 0))");
+  const waiting = holder.take("x");
+  const hasWaited = `SELECT FROM pg_stat_activity
+    WHERE wait_event = 'advisory' AND query_start < clock_timestamp() - interval '100 ms'`;
+  await eventually(async () => holder.peer.warnings.length + (await server.ask(hasWaited)).length > 0);
+  await admin.query("SELECT pg_advisory_unlock_all()");
+  expect(holder.peer.warnings).toEqual([]);
+  await waiting;
+});
+
 test("locks go on while commits wait for a replica that is gone", async () => {
-  await using primary = await PostgresServer.start();
+  await using primary = await PostgresServer.start("wal_log_hints = on");
   const holder = await member(postgresLeases(primary.url, LONG), "a");
   await primary.ask("ALTER SYSTEM SET synchronous_standby_names = 'gone'");
   await primary.ask("SELECT pg_reload_conf()");
@@ -194,6 +212,18 @@ test("locks go on while commits wait for a replica that is gone", async () => {
   expect(await other.acquire("x", { ticket: 0 })).toMatchObject({ kind: "held" });
   expect(await holder.release("x")).toBe(other.id);
   expect(await holder.renew()).toMatchObject({ kind: "kept" });
+  // Reading can write to the WAL too, here for the hint bits of the new state and statistics.
+  const admin = await connect(primary.url);
+  await admin.query("SET synchronous_commit = off");
+  const stranger = peerOf(postgresLeases(primary.url, { ttlMs: 2 * LONG_TTL_MS }));
+  await stranger.connected(0);
+  const status = async () => expect((await stranger.ask(0, { kind: "status" })).kind).toBe("misconfigured");
+  for (const call of [() => holder.take("y"), () => holder.release("y"), () => holder.renew(), status]) {
+    await admin.query(`${KEEP_STATE}; ANALYZE rollcall_lease`);
+    await admin.query("CHECKPOINT");
+    await call();
+  }
+  expect([holder.peer, stranger].flatMap(({ warnings }) => warnings)).toEqual([]);
   await Promise.all([holder.peer.close(), other.peer.close()]);
 });
 
@@ -248,6 +278,13 @@ test("the SQL for leases leaves a migration's settings alone, and has no questio
   await admin.query(`BEGIN; SET LOCAL search_path = public; ${postgresLeasesSql()}`);
   expect((await admin.query("SHOW search_path")).rows).toEqual([{ search_path: "public" }]);
   expect(postgresLeasesSql()).not.toContain("?");
+});
+
+test("the SQL for leases leaves the program's functions alone", async () => {
+  const admin = await connect(await newDatabase());
+  await admin.query("CREATE FUNCTION lease_release(id int) RETURNS int LANGUAGE sql AS 'SELECT id'");
+  await admin.query(postgresLeasesSql({ table: "public.lease" }));
+  expect((await admin.query("SELECT lease_release(1) AS id")).rows).toEqual([{ id: 1 }]);
 });
 
 test("a promoted standby that lacks the last grants waits, and then gives higher tokens", async () => {

@@ -3,7 +3,7 @@ import * as current from "../../../../src/postgres.ts";
 import { describeUnless } from "../../../support/optional.ts";
 import { buildRelease, whyNoRelease } from "../../../support/package/released-build.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
-import { connect, member, peerOf } from "./lease-clients.ts";
+import { connect, member, peerOf, refusalOf } from "./lease-clients.ts";
 
 /** The release whose lease tables were all logged. */
 const RELEASE_0_10_0 = "67277b8e";
@@ -39,6 +39,9 @@ describeUnless(whyNoRelease(RELEASE_0_10_0), "lease tables of 0.10.0", () => {
     expect(await fresh.take("x", { ticket: 2 })).toBeGreaterThan(second);
     expect(await fresh.take("y")).toBeGreaterThan(token);
     expect([holder, waiter, fresh].flatMap(({ peer }) => peer.warnings)).toEqual([]);
+    const left =
+      "SELECT proname FROM pg_proc WHERE proname ~ '^rollcall_lease_([a-z]+|drop_dead|unused_ms)$'";
+    expect(await server.ask(left)).toEqual([{ proname: "rollcall_lease_call" }]);
   });
 
   test("still serve both releases after the SQL of 0.10.0 has run again", async () => {
@@ -48,6 +51,19 @@ describeUnless(whyNoRelease(RELEASE_0_10_0), "lease tables of 0.10.0", () => {
     await server.ask(released.postgresLeasesSql());
     for (const rival of [await oldMember(server.url, "c"), await newMember(server.url, "d")])
       expect(await rival.acquire("x")).toMatchObject({ kind: "held" });
+  });
+
+  test("are refused if they appear in public beside tables that nodes have created", async () => {
+    await using server = await PostgresServer.start();
+    // The usual user would have the schema of its own name on its path.
+    await server.ask("CREATE ROLE app LOGIN SUPERUSER");
+    const url = server.url.replace("rollcall@", "app@");
+    await (await newMember(url, "a")).take("x");
+    await server.ask(released.postgresLeasesSql(), [], url);
+    const refusal = await refusalOf(current.postgresLeases(url, SETTINGS));
+    expect(refusal).toContain("in both the schemas rollcall and public");
+    await server.ask("DROP TABLE public.rollcall_lease CASCADE");
+    expect(await (await newMember(url, "b")).acquire("x")).toMatchObject({ kind: "held" });
   });
 
   test("start a guard period if they were last used before a restart", async () => {

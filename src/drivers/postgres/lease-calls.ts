@@ -133,8 +133,8 @@ export class LeaseCalls {
 
   #decode(answer: string | undefined, requests: readonly LeaseRequest[]): Replies {
     if (answer === undefined) throw unexpected("it has no rows");
-    const { nowMs, replies, theirs } = JSON.parse(answer);
-    if (theirs !== undefined) return requests.map(() => ({ kind: "misconfigured", theirs }));
+    const { nowMs, replies, session, theirs } = JSON.parse(answer);
+    if (theirs !== undefined) return requests.map(() => ({ kind: "misconfigured", theirs, session }));
     this.#options.serverClock.lastMs = nowMs;
     replies.forEach(decodeResult);
     return replies;

@@ -97,11 +97,12 @@ BEGIN
   IF NOT FOUND THEN
     previous := (space, 0, NULL, clock_ms, 0, 0, true, 0, 0, NULL, NULL, NULL, NULL);
   END IF;
-  IF previous.settings <> given
-    AND EXISTS (SELECT FROM rollcall_lease_session WHERE namespace = space AND expires_ms > clock_ms)
-  THEN
-    PERFORM ${COMMIT_AT_ONCE};
-    RETURN jsonb_build_object('theirs', previous.settings::text);
+  IF previous.settings <> given THEN
+    SELECT id INTO session FROM rollcall_lease_session WHERE namespace = space AND expires_ms > clock_ms LIMIT 1;
+    IF FOUND THEN
+      PERFORM ${COMMIT_AT_ONCE};
+      RETURN jsonb_build_object('theirs', previous.settings::text, 'session', session);
+    END IF;
   END IF;
 
   -- This row is missing if a crash or a failover has emptied the unlogged tables.

@@ -358,7 +358,7 @@ test("lease settings can change once no session is left, and tokens keep rising"
     "b",
   );
   expect(await after.take("x")).toBeGreaterThan(token);
-  expect(await before.renew()).toMatchObject({ kind: "misconfigured" });
+  expect(await before.renew()).toMatchObject({ kind: "misconfigured", session: after.id });
 });
 
 test("the rows of released names and of ended sessions are swept", async () => {

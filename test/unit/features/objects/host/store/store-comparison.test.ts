@@ -120,34 +120,40 @@ async function withRollback() {
   return { a, b, c, shells, store };
 }
 
-test("a rollback serves once the wrong host has drained", async () => {
-  const { a, b, c, shells } = await withRollback();
-  await shells.until(b.drain());
-  expect(await addAll(shells, c)).toEqual(all(2));
-  expect([a, c].map(isAble)).toEqual([true, true]);
-});
+test.each(["drain", "stop"] as const)(
+  "after the wrong host's %s, calls say why they fail, and one new host ends all refusals",
+  async (end) => {
+    const { a, b, c, shells, store } = await withRollback();
+    await shells.until<unknown>(b[end]());
+    await expect(shells.until(c.object(Counter, "1").add())).rejects.toThrow(
+      `and ${b.id} use different stores`,
+    );
+    (await shells.start("d")).host(Counter, { store });
+    expect(await addAll(shells, c)).toEqual(all(2));
+    expect([a, c].map(isAble)).toEqual([true, true]);
+    expect(shells.problems).toContainEqual(expect.objectContaining(warning("may have newer states", b.id)));
+  },
+);
 
-test("if the wrong host goes without a drain, calls say why, and one new host ends all refusals", async () => {
-  const { a, b, c, shells, store } = await withRollback();
-  await shells.until(b.stop());
-  await expect(shells.until(c.object(Counter, "1").add())).rejects.toThrow(
-    `and ${b.id} use different stores`,
-  );
-  (await shells.start("d")).host(Counter, { store });
-  expect(await addAll(shells, c)).toEqual(all(2));
-  expect([a, c].map(isAble)).toEqual([true, true]);
-});
-
-test("a refused host serves once the states are in its store", async () => {
-  const { a, b, other, shells, store } = await withRefusedHost();
-  await shells.until(b.drain());
-  await shells.run(5_000);
-  expect(isAble(a)).toBe(false);
+test("a deploy with an old copy of the store serves no old states after the old host has left", async () => {
+  const { b, c, other, shells, store } = await withRefusedHost();
   const id = { type: "counter", key: "1", shard: shardOf("counter", "1") };
   const { turn } = (await other.claim(id, undefined)) as Claimed;
   await other.save(id, turn, 1, await store.read?.(id));
-  await shells.run(10_000);
-  expect(await shells.until(a.object(Counter, "1").add())).toBe(2);
+  await addAll(shells, c);
+  await shells.until(b.drain());
+  expect(await addAll(shells, c)).toEqual(all("TIMEOUT"));
+  c.host(Counter, { store });
+  expect(await addAll(shells, c)).toEqual(all(3));
+});
+
+test("the states of a new type do not end the refusal of a wrong store", async () => {
+  const Added = defineObject("added", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
+  const { a, b, c, other, shells } = await withRefusedHost();
+  a.host(Added, { store: other });
+  await shells.until(c.object(Added, "1").add());
+  await shells.until(b.drain());
+  expect(await addAll(shells, c)).toEqual(all("TIMEOUT"));
 });
 
 test("the store can change once all hosts have stopped", async () => {

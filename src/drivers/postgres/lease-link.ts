@@ -1,4 +1,5 @@
 import type { Pool } from "pg";
+import { ITEMS_PER_REQUEST } from "../../lease/limits.ts";
 import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
 import type { LeaseLinks } from "../../lease/port.ts";
 import type { LeaseReply, LeaseRequest } from "../../lease/requests.ts";
@@ -6,7 +7,7 @@ import { explainLeaseFailure, isNotPrepared } from "./errors.ts";
 import { type CallOptions, itemsOf, LeaseCalls } from "./lease-calls.ts";
 import { LeaseConnection } from "./lease-connection.ts";
 import { openLeaseTables } from "./lease-setup.ts";
-import { NAMES_PER_CALL } from "./lease-sql/limits.ts";
+import { NAMES_PER_REQUEST } from "./lease-sql/limits.ts";
 import { OwnPool } from "./own-pool.ts";
 import type { Table } from "./schemas.ts";
 
@@ -135,12 +136,14 @@ export class LeaseLink implements LeaseLinks {
     this.#sending = open.calls.execute(requests).then(onReplies, onFailure);
   }
 
-  /** Takes the oldest request, and as many more as can run beside other nodes' calls. */
+  /** Takes about half of a backlog, so that the server has the other half to work on while the node handles the replies. */
   #takeBatch(): Waiting[] {
+    const half = this.#waiting.reduce((sum, { request }) => sum + itemsOf(request).length, 0) / 2;
+    const maxItems = Math.min(Math.max(half, NAMES_PER_REQUEST), ITEMS_PER_REQUEST);
     let items = 0;
     const end = this.#waiting.findIndex(({ request }, index) => {
       items += itemsOf(request).length;
-      return index > 0 && items > NAMES_PER_CALL;
+      return index > 0 && items > maxItems;
     });
     return this.#waiting.splice(0, end < 0 ? this.#waiting.length : end);
   }

@@ -1,5 +1,13 @@
-import { CLOCK_MS, COMMIT_AT_ONCE, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
-import { NAMES_PER_CALL, SWEEP_MS } from "./limits.ts";
+import {
+  CLOCK_MS,
+  COMMIT_AT_ONCE,
+  IS_INTACT,
+  NEWEST_STATE,
+  namespaceLock,
+  ofSession,
+  USE_SCHEMA,
+} from "./fragments.ts";
+import { NAMES_PER_REQUEST, SWEEP_MS } from "./limits.ts";
 
 /** The version of the procedure's arguments and answer. Incremented for changes that older nodes cannot handle. */
 export const LAYOUT = 1;
@@ -16,28 +24,28 @@ SET lock_timeout = 0`;
 
 /** Executes one node's requests in order. An item's `slot` is the position of its name in `keys`. */
 export const CALL_ROUTINES = `
--- The usual call, which runs beside others: it locks only its names, and does not change the state.
--- Returns NULL if the state must be advanced first, or a request needs it changed. The caller then rolls back.
-CREATE OR REPLACE FUNCTION rollcall_lease_run_shared(space text, given jsonb, keys text[], requests jsonb)
+-- The usual request, which runs beside others: it locks only its names, and does not change the state.
+-- Returns its reply. Does nothing, and returns NULL, if the state must be advanced first, or the request needs it changed.
+CREATE OR REPLACE FUNCTION rollcall_lease_run_shared(space text, given jsonb, keys text[], request jsonb)
 RETURNS text LANGUAGE plpgsql
 ${SETTINGS}
 AS $$
 DECLARE
+  kind text := request ->> 'kind';
+  session text := request ->> 'session';
+  items jsonb := request -> 'items';
   clock_ms bigint;
   floor bigint;
   sweep_at_ms bigint;
-  request jsonb;
-  kind text;
-  session text;
-  replies text[];
 BEGIN
-  -- A call without requests must write, so that it fails on a read-only server.
-  IF cardinality(keys) > ${NAMES_PER_CALL} OR requests = '[]' THEN
+  IF kind NOT IN ('acquire', 'release', 'read', 'renew') OR jsonb_array_length(items) > ${NAMES_PER_REQUEST} THEN
     RETURN NULL;
   END IF;
   PERFORM pg_advisory_xact_lock_shared(${namespaceLock()});
-  -- All calls lock their names in this order, so they cannot wait for each other in a cycle.
-  PERFORM pg_advisory_xact_lock(hash) FROM (SELECT hashtextextended(unnest(keys), 0) ORDER BY 1) AS sorted (hash);
+  -- All requests lock their names in this order, so they cannot wait for each other in a cycle.
+  PERFORM pg_advisory_xact_lock(hash) FROM (
+    SELECT hashtextextended(keys[(item -> 'slot')::int], 0) FROM jsonb_array_elements(items) AS item ORDER BY 1
+  ) AS sorted (hash);
   clock_ms := ${CLOCK_MS};
   SELECT max_token, sweep_ms + ${SWEEP_MS.written}
   INTO floor, sweep_at_ms
@@ -46,34 +54,23 @@ BEGIN
     ${NEWEST_STATE}
   ) AS state
   WHERE is_intact AND settings = given AND clock_ms >= now_ms AND clock_ms < valid_until_ms
-    AND EXISTS (SELECT FROM rollcall_lease WHERE key = space);
+    AND EXISTS (SELECT FROM rollcall_lease WHERE key = space)
+    AND (request -> 'connection')::bigint IS NOT DISTINCT FROM ${ofSession("connection")};
   IF NOT FOUND THEN
     RETURN NULL;
+  ELSIF kind <> 'renew' THEN
+    RETURN rollcall_lease_run_items(space, floor, sweep_at_ms, keys, kind, session, items);
   END IF;
-
-  FOR position IN 0 .. jsonb_array_length(requests) - 1 LOOP
-    request := requests -> position;
-    kind := request ->> 'kind';
-    session := request ->> 'session';
-    IF kind NOT IN ('acquire', 'release', 'read', 'renew') THEN
-      RETURN NULL;
-    ELSIF (request -> 'connection')::bigint IS DISTINCT FROM ${ofSession("connection")} THEN
-      RETURN NULL;
-    ELSIF kind = 'renew' THEN
-      UPDATE rollcall_lease_session
-      SET expires_ms = greatest(expires_ms, clock_ms + (given -> 'ttlMs')::bigint)
-      WHERE ctid = ${ofSession("ctid")};
-      replies := replies || format('{"kind":"kept","serverMs":%s,"maxToken":%s}', clock_ms, floor);
-    ELSE
-      replies := replies || rollcall_lease_run_items(space, floor, sweep_at_ms, keys, kind, session, request -> 'items');
-    END IF;
-  END LOOP;
-  RETURN format('{"nowMs":%s,"replies":[%s]}', clock_ms, array_to_string(replies, ','));
+  UPDATE rollcall_lease_session
+  SET expires_ms = greatest(expires_ms, clock_ms + (given -> 'ttlMs')::bigint)
+  WHERE ctid = ${ofSession("ctid")};
+  RETURN format('{"kind":"kept","serverMs":%s,"maxToken":%s}', clock_ms, floor);
 END $$;
 
--- Any call. It locks the whole namespace, and advances its state.
-CREATE OR REPLACE FUNCTION rollcall_lease_run_exclusive(space text, given jsonb, keys text[], requests jsonb)
-RETURNS text LANGUAGE plpgsql
+-- Executes the requests that have no reply yet, and returns the call's answer. It locks the namespace, and advances its state.
+CREATE OR REPLACE FUNCTION rollcall_lease_run_exclusive(
+  space text, given jsonb, keys text[], requests jsonb, replies text[]
+) RETURNS text LANGUAGE plpgsql
 ${SETTINGS}
 AS $$
 DECLARE
@@ -87,7 +84,6 @@ DECLARE
   sweep_at_ms bigint;
   admitted record;
   stored record;
-  replies text[] := '{}';
 BEGIN
   -- This fails on a standby, with a clearer error than its unlogged tables would give.
   PERFORM txid_current();
@@ -115,7 +111,8 @@ BEGIN
   state := rollcall_lease_sweep_names(state, previous.sweep_ms);
   sweep_at_ms := state.sweep_ms + ${SWEEP_MS.written};
 
-  FOR request IN SELECT jsonb_array_elements(requests) LOOP
+  FOR place IN cardinality(replies) .. jsonb_array_length(requests) - 1 LOOP
+    request := requests -> place;
     admitted := rollcall_lease_admit_request(state, given, request);
     state := admitted.state;
     kind := request ->> 'kind';
@@ -143,6 +140,9 @@ END $$;
 CREATE OR REPLACE PROCEDURE rollcall_lease_call(
   layout text, schema text, space text, settings jsonb, keys text[], requests jsonb, INOUT answer text
 ) LANGUAGE plpgsql AS $$
+DECLARE
+  replies text[] := '{}';
+  reply text;
 BEGIN
   IF layout <> '${LAYOUT}' THEN
     RAISE 'The lease tables have layout ${LAYOUT}, and this version of Rollcall needs layout %', layout;
@@ -152,14 +152,21 @@ BEGIN
     COMMIT;
     SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
-  answer := pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)
-    || ${COMMIT_AT_ONCE};
-  answer := rollcall_lease_run_shared(space, settings, keys, requests);
-  IF answer IS NULL THEN
-    ROLLBACK AND CHAIN;
-    PERFORM pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true);
-    answer := rollcall_lease_run_exclusive(space, settings, keys, requests);
+  FOR place IN 0 .. jsonb_array_length(requests) - 1 LOOP
+    answer := ${USE_SCHEMA}
+      || ${COMMIT_AT_ONCE};
+    reply := rollcall_lease_run_shared(space, settings, keys, requests -> place);
+    COMMIT AND CHAIN;
+    EXIT WHEN reply IS NULL;
+    replies := replies || reply;
+  END LOOP;
+  -- A call without requests also takes the exclusive way. That writes, and so fails on a read-only server.
+  IF reply IS NULL THEN
+    PERFORM ${USE_SCHEMA};
+    answer := rollcall_lease_run_exclusive(space, settings, keys, requests, replies);
+    COMMIT;
+  ELSE
+    answer := format('{"nowMs":%s,"replies":[%s]}', ${CLOCK_MS}, array_to_string(replies, ','));
   END IF;
-  COMMIT;
 END $$;
 `;

@@ -13,6 +13,9 @@ export function namespaceLock(namespace = "space"): string {
  */
 export const COMMIT_AT_ONCE = "set_config('synchronous_commit', 'off', true)";
 
+/** Makes the names of the tables and routines mean those in `schema`, until the transaction ends. */
+export const USE_SCHEMA = "pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)";
+
 /** Ends a query for the state of `space`. */
 export const NEWEST_STATE = "FROM rollcall_lease_state WHERE namespace = space ORDER BY version DESC LIMIT 1";
 

@@ -12,10 +12,10 @@ export const SWEEP_MS = { written: 10_000, inUse: 600_000, step: 1_000 } as cons
 export const STATE_AGE = { maxMs: 500, perTtl: 20 } as const;
 
 /**
- * How many names a call may lock one by one. PostgreSQL's table of locks is shared with the program, and has room for 64 for each
- * connection by default. A call with more names locks the whole namespace instead.
+ * How many names a request may lock one by one. PostgreSQL's table of locks is shared with the program, and has room for 64 for each
+ * connection by default. A request with more names locks the whole namespace instead.
  */
-export const NAMES_PER_CALL = 32;
+export const NAMES_PER_REQUEST = 32;
 
 /** How many grants a server may forget while tokens are ahead of its clock. Otherwise its clock alone covers them. */
 export const LOST_TOKENS = 1_000_000;

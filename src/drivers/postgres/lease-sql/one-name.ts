@@ -1,6 +1,14 @@
 import { MAX_TOKEN } from "../../../lease/limits.ts";
 import { LAYOUT } from "./call.ts";
-import { CLOCK_MS, COMMIT_AT_ONCE, IS_INTACT, NEWEST_STATE, namespaceLock, ofSession } from "./fragments.ts";
+import {
+  CLOCK_MS,
+  COMMIT_AT_ONCE,
+  IS_INTACT,
+  NEWEST_STATE,
+  namespaceLock,
+  ofSession,
+  USE_SCHEMA,
+} from "./fragments.ts";
 import { SWEEP_MS } from "./limits.ts";
 import { FREE_COLUMNS, grantFreeName, grantNewName, HAS_NO_WAITERS } from "./uncontended.ts";
 
@@ -8,7 +16,6 @@ import { FREE_COLUMNS, grantFreeName, grantNewName, HAS_NO_WAITERS } from "./unc
 // length of the code that they run.
 
 const IS_READ_COMMITTED = "current_setting('transaction_isolation') = 'read committed'";
-const USE_SCHEMA = "pg_catalog.set_config('search_path', pg_catalog.quote_ident(schema), true)";
 
 export const TAKE_ONE_PROCEDURE = `
 -- An "acquire" with one item, and without a ticket above 0. It answers with the token and the address of the row,

@@ -27,34 +27,36 @@ ALTER TABLE rollcall_lease_state DROP run;
 
 /** Runs once the new routines exist. The nodes' user may have needed a grant for the former ones. */
 export const REPLACE_ROUTINES = `
-FOR statement IN
-  SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s', routine.oid::regprocedure, coalesce(quote_ident(rolname), 'PUBLIC'))
-  FROM pg_proc AS former
-  CROSS JOIN aclexplode(coalesce(former.proacl, acldefault('f', former.proowner))) AS allowed
-  LEFT JOIN pg_roles ON pg_roles.oid = allowed.grantee
-  JOIN pg_proc AS routine ON routine.pronamespace = former.pronamespace
-    AND routine.xmin = (SELECT xmin FROM pg_proc WHERE oid = 'rollcall_lease_run_shared'::regproc)
-    AND starts_with(routine.proname::text, table_name)
-  WHERE former.proname = table_name || '_execute' AND former.pronamespace = quote_ident(target)::regnamespace
-LOOP
-  EXECUTE statement;
-END LOOP;
-DROP PROCEDURE IF EXISTS rollcall_lease_call(int, text, text, jsonb, text[], jsonb, text);
--- With their arguments, because a function of the program may have one of these names.
-DROP FUNCTION IF EXISTS
-  rollcall_lease_execute(text, jsonb, text[], jsonb),
-  rollcall_lease_save(rollcall_lease_state, rollcall_lease_state, rollcall_lease[], rollcall_lease[]),
-  rollcall_lease_admit(jsonb, jsonb, rollcall_lease_state),
-  rollcall_lease_advance(rollcall_lease_state, jsonb, text, bigint),
-  rollcall_lease_unused_ms(),
-  rollcall_lease_release(rollcall_lease, text, bigint, jsonb, bigint),
-  rollcall_lease_store(rollcall_lease, text, bigint, jsonb, text),
-  rollcall_lease_acquire(rollcall_lease, text, bigint, jsonb, bigint, jsonb, bigint),
-  rollcall_lease_read(rollcall_lease, jsonb, bigint),
-  rollcall_lease_drop_dead(rollcall_lease, text[]),
-  rollcall_lease_reserve(rollcall_lease, bigint),
-  rollcall_lease_enqueue(rollcall_lease, text, bigint, bigint),
-  rollcall_lease_dequeue(rollcall_lease, int),
-  rollcall_lease_place(rollcall_lease, text, bigint),
-  rollcall_lease_waiter(rollcall_lease, int);
+IF to_regprocedure(format('%I(text, jsonb, text[], jsonb)', table_name || '_execute')) IS NOT NULL THEN
+  FOR statement IN
+    SELECT format('GRANT EXECUTE ON ROUTINE %s TO %s', routine.oid::regprocedure, coalesce(quote_ident(rolname), 'PUBLIC'))
+    FROM pg_proc AS former
+    CROSS JOIN aclexplode(coalesce(former.proacl, acldefault('f', former.proowner))) AS allowed
+    LEFT JOIN pg_roles ON pg_roles.oid = allowed.grantee
+    JOIN pg_proc AS routine ON routine.pronamespace = former.pronamespace
+      AND routine.xmin = (SELECT xmin FROM pg_proc WHERE oid = 'rollcall_lease_run_shared'::regproc)
+      AND starts_with(routine.proname::text, table_name)
+    WHERE former.proname = table_name || '_execute' AND former.pronamespace = quote_ident(target)::regnamespace
+  LOOP
+    EXECUTE statement;
+  END LOOP;
+  DROP PROCEDURE IF EXISTS rollcall_lease_call(int, text, text, jsonb, text[], jsonb, text);
+  -- With their arguments, because a function of the program may have one of these names.
+  DROP FUNCTION IF EXISTS
+    rollcall_lease_execute(text, jsonb, text[], jsonb),
+    rollcall_lease_save(rollcall_lease_state, rollcall_lease_state, rollcall_lease[], rollcall_lease[]),
+    rollcall_lease_admit(jsonb, jsonb, rollcall_lease_state),
+    rollcall_lease_advance(rollcall_lease_state, jsonb, text, bigint),
+    rollcall_lease_unused_ms(),
+    rollcall_lease_release(rollcall_lease, text, bigint, jsonb, bigint),
+    rollcall_lease_store(rollcall_lease, text, bigint, jsonb, text),
+    rollcall_lease_acquire(rollcall_lease, text, bigint, jsonb, bigint, jsonb, bigint),
+    rollcall_lease_read(rollcall_lease, jsonb, bigint),
+    rollcall_lease_drop_dead(rollcall_lease, text[]),
+    rollcall_lease_reserve(rollcall_lease, bigint),
+    rollcall_lease_enqueue(rollcall_lease, text, bigint, bigint),
+    rollcall_lease_dequeue(rollcall_lease, int),
+    rollcall_lease_place(rollcall_lease, text, bigint),
+    rollcall_lease_waiter(rollcall_lease, int);
+END IF;
 `;

@@ -17,7 +17,12 @@ export function packageOfNode(options: NodeOptions): NodePackage | undefined {
   const packages = packagesOf(options);
   // Only the cluster `default` can have nodes without a cluster name.
   if (packages === "any" || options.cluster !== "default") return undefined;
-  return { name: packageName(mainScript(), realPath(".")), isExclusive: packages === "own" };
+  const [script, cwd] = [mainScript(), realPath(".")];
+  return {
+    name: packageName(script, cwd),
+    workspace: workspaceOf(script, cwd),
+    isExclusive: packages === "own",
+  };
 }
 
 /** Returns the `name` of the nearest package.json that has one, or else the folder of the nearest package.json. */
@@ -25,11 +30,24 @@ export function packageName(script: string | undefined, cwd: string): string {
   let nameless: string | undefined;
   for (let folder = programPath(script, cwd); ; folder = dirname(folder)) {
     const file = join(folder, "package.json");
-    const name = nameIn(file);
+    const name = manifestIn(file)?.name;
     if (isText(name)) return name;
-    if (existsSync(file)) nameless ??= folder.slice(-MAX_FOLDER_CHARS).toWellFormed();
+    if (existsSync(file)) nameless ??= idOf(folder);
     if (folder === dirname(folder)) return nameless ?? NO_PACKAGE;
   }
+}
+
+/** Returns the nearest folder that is the root of a monorepo, for npm, Yarn, Bun or pnpm. */
+export function workspaceOf(script: string | undefined, cwd: string): string | undefined {
+  for (let folder = programPath(script, cwd); ; folder = dirname(folder)) {
+    const hasWorkspaces = manifestIn(join(folder, "package.json"))?.workspaces !== undefined;
+    if (hasWorkspaces || existsSync(join(folder, "pnpm-workspace.yaml"))) return idOf(folder);
+    if (folder === dirname(folder)) return undefined;
+  }
+}
+
+function idOf(folder: string): string {
+  return folder.slice(-MAX_FOLDER_CHARS).toWellFormed();
 }
 
 /** A tool such as `next` runs from node_modules. Its project is the folder above that, or in a monorepo the working directory. */
@@ -48,10 +66,10 @@ function realPath(path: string): string {
   }
 }
 
-function nameIn(file: string): unknown {
+function manifestIn(file: string): { readonly name?: unknown; readonly workspaces?: unknown } | undefined {
   try {
     // Trimming removes a byte order mark.
-    return (JSON.parse(readFileSync(file, "utf8").trim()) as { readonly name?: unknown }).name;
+    return JSON.parse(readFileSync(file, "utf8").trim());
   } catch {
     return undefined;
   }

@@ -20,9 +20,10 @@ export function resolveOtherPackage(
   own: NodePackage | undefined,
   isStarting: boolean,
   other: NodeId,
-  { isExclusive, packageName }: Hello,
+  { isExclusive, packageName, workspace }: Hello,
 ): "admit" | "ignore" | InvalidArgumentError {
   if (own?.isExclusive !== true || packageName === undefined || packageName === own.name) return "admit";
+  if (workspace !== undefined && workspace === own.workspace) return "admit";
   if (!isStarting && !isExclusive) return "admit";
   if (!isStarting && incarnationOf(self) < incarnationOf(other)) return "ignore";
   const message = `This node of the package ${JSON.stringify(own.name)} has no cluster name other than "default", and found the node ${other} of the package ${JSON.stringify(packageName)}. Set ROLLCALL_CLUSTER: to a different name for each project, or to the same name if they belong together.`;

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { packageName } from "../../../src/api/own-package.ts";
+import { packageName, workspaceOf } from "../../../src/api/own-package.ts";
 
 const root = realpathSync(mkdtempSync(join(tmpdir(), "rollcall-packages-")));
 afterAll(() => rmSync(root, { recursive: true }));
@@ -15,6 +15,9 @@ for (const [path, text] of Object.entries({
   "shop/apps/web/package.json": '{ "name": "web" }',
   "release-2/package.json": '{ "name": "shop" }',
   "nameless/package.json": "{}",
+  "npm/package.json": '{ "workspaces": ["packages/*"] }',
+  "npm/packages/api/package.json": '{ "name": "api" }',
+  "pnpm/pnpm-workspace.yaml": "",
 })) {
   mkdirSync(dirname(join(root, path)), { recursive: true });
   writeFileSync(join(root, path), text);
@@ -32,4 +35,12 @@ test.each([
   ["a project without a name", "nameless/src/app.js", "shop", join(root, "nameless")],
 ])("the package of %s is found", (_, script, cwd, name) => {
   expect(packageName(script && join(root, script), join(root, cwd))).toBe(name);
+});
+
+test.each([
+  ["npm/packages/api/main.js", join(root, "npm")],
+  ["pnpm/apps/web/main.js", join(root, "pnpm")],
+  ["shop/apps/web/main.js", undefined],
+])("the monorepo of %s is found", (script, workspace) => {
+  expect(workspaceOf(join(root, script), root)).toBe(workspace);
 });

@@ -120,6 +120,7 @@ test("every membership and monitor message survives encoding and decoding", () =
       routings: ["bus:users"],
       packageName: "shop",
       isExclusive: true,
+      workspace: "/srv/monorepo",
     },
     { kind: "goodbye" },
     { kind: "rumour", about: node, silent: true, silentMs: 3_000 },

@@ -47,3 +47,13 @@ test("if two packages meet when both run, the later node stops", async () => {
   expect(blog.stats().cluster["membership.handshakes"]).toBe(0);
   blog.spawn();
 });
+
+test("the packages of one monorepo share a cluster, and those of two do not", async () => {
+  const shells = new Shells("monorepo");
+  const begin = (name: string, workspace: string) =>
+    shells.until(shells.beginInPackage(name, { ...unnamed(name), workspace }));
+  const api = await begin("api", "/shop");
+  await begin("worker", "/shop");
+  await expect(begin("web", "/blog")).rejects.toThrow("ROLLCALL_CLUSTER");
+  expect(api.nodes()).toHaveLength(2);
+});

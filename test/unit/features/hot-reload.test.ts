@@ -4,6 +4,7 @@ import { Redis } from "ioredis";
 import { Pool } from "pg";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
+import { OWNED_DATABASE } from "../../../src/features/objects/stores/owner.ts";
 import type { AnyDefinition } from "../../../src/features/objects/types.ts";
 import {
   type ClusterNode,
@@ -226,7 +227,7 @@ test.each<[string, (name: string) => ObjectStore]>([
   const methods = ["claim", "save", "due", "dueShards", "list", "read"] as const;
   const offline = Object.fromEntries(methods.map((name) => [name, memory[name]?.bind(memory)]));
   const warningsAfter = (name: string) => {
-    load(name, {}, { store: Object.assign(open(name), offline) });
+    load(name, {}, { store: Object.assign(open(name), offline, { [OWNED_DATABASE]: undefined }) });
     return cluster.log.filter(({ message }) => message.includes("keeps its first one")).length;
   };
   expect(["first", "first", "second"].map(warningsAfter)).toEqual([0, 0, 1]);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { Pool, type PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { Connections } from "../../../../src/drivers/postgres/connections.ts";
 import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
 import { postgresLeases, postgresObjects } from "../../../../src/postgres.ts";
 import { idOf } from "../../../contract/objects-store/fixture.ts";
@@ -127,15 +128,16 @@ test("a node that stops ends its login", async () => {
 test("the store does not log in for requests that have timed out", async () => {
   const { proxy, url } = await stalledProxy();
   const pool = newPool({ connectionString: url, max: 1 });
-  const claim = (table: string, timeoutMs: number) =>
-    withDeadline(timeoutMs, (request) => postgresObjects(pool, { table }).claim(A, undefined, request));
-  await Promise.allSettled(["a", "b", "c"].map((table) => claim(table, 200)));
+  const connections = new Connections(pool);
+  const query = (timeoutMs: number) =>
+    withDeadline(timeoutMs, (request) => connections.query({ text: "SELECT 1" }, request));
+  await Promise.allSettled([query(200), query(200), query(200)]);
   await eventually(() => proxy.connections === 1);
   proxy.cut();
   proxy.heal();
   await pause(300);
   expect(proxy.connections).toBe(1);
-  await claim("d", 60_000);
+  await query(60_000);
 });
 
 test("nodes share one listener on the program's pool, and the last one removes it", async () => {

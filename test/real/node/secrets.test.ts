@@ -195,6 +195,7 @@ test.each([
     const variables = { NATS_URL: "127.0.0.1:1", [name]: value };
     readEnvironment(variables);
     rollcall.optionsFromEnvironment(variables);
+    rollcall.busFromEnvironment(variables);
   }, TEXTS),
 );
 

@@ -1,7 +1,7 @@
 import { get } from "node:http";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type ProbeOptions, type ServiceOptions, startProbes, startService } from "../../../../src/http.ts";
-import { defineService, natsBus, startNode } from "../../../../src/index.ts";
+import { defineService, natsBus, optionsFromEnvironment, startNode } from "../../../../src/index.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -9,6 +9,7 @@ import { ServiceProcess } from "../../../support/http/service-process.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { NatsServer } from "../../../support/servers/nats-server.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
+import { SHORT_TTL_MS } from "../../../support/strict/ttl.ts";
 
 const TOKEN = "a-token-of-many-characters";
 /** Only sent as headers: the requests go to loopback. */
@@ -206,4 +207,22 @@ describe("the probe port of rollcall serve", () => {
       `Port ${taken.port} on 127.0.0.1 is already in use. Choose another one with --probe-port.`,
     );
   });
+});
+
+test("ROLLCALL_LEASES makes readiness wait for its servers, and REDIS_URLS alone does not", async () => {
+  await using redis = await RedisServer.start();
+  const absent = `redis://127.0.0.1:${await freePort()}`;
+  const start = async (variables: Record<string, string>) => {
+    const node = await startNode(
+      optionsFromEnvironment({ NATS_URL: nats.url, ROLLCALL_LEASE_TTL_MS: `${SHORT_TTL_MS}`, ...variables }),
+    );
+    onTestFinished(() => node.stop());
+    const probes = await startProbes(node, { port: 0, host: "127.0.0.1" });
+    return () => statusOf(`${probes.url}/readyz`);
+  };
+  const cacheOnly = await start({ REDIS_URLS: absent });
+  const wrong = await start({ ROLLCALL_LEASES: "redis", REDIS_URLS: absent });
+  const right = await start({ ROLLCALL_LEASES: "redis", REDIS_URLS: redis.url });
+  await eventually(async () => (await right()) === 200);
+  expect([await cacheOnly(), await wrong()]).toEqual([200, 503]);
 });

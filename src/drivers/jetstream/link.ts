@@ -32,7 +32,7 @@ import { guardedReply, LeaseReplica } from "./replica.ts";
 import { RestartGuard } from "./restart-guard.ts";
 import { ServerFinder } from "./server-finder.ts";
 import { StaleReplyFilter } from "./stale-reply-filter.ts";
-import { lastReadableSequence, planOf, type StreamSpec } from "./stream.ts";
+import { lastReadableSequence, otherSettingsRemedy, planOf, type StreamSpec } from "./stream.ts";
 import { measureStalls, type StallClock, silenceTimeoutMs } from "./timeouts.ts";
 
 /** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
@@ -72,6 +72,7 @@ export class JetstreamLink implements LeaseLinks {
   /** A globally unique string. */
   readonly #nonce: string;
   readonly #plan: StreamSpec;
+  /** `elsewhere` lasts until the stream exists here, because a site that is down looks like one whose stream was deleted. */
   #streamSite: "here" | "elsewhere" | undefined;
   readonly #warnings: LogWarnings;
   readonly #servers: ServerFinder;
@@ -361,7 +362,10 @@ export class JetstreamLink implements LeaseLinks {
     this.#warnings.onAccepted();
     const isLate = session.staleReplies.isLate(number, session.connection?.replyTimeMs ?? 0);
     if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
-    if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
+    // A refused node writes no `lost` note, so its distrust may never end, and must not hide the remedy.
+    if (reply.kind === "misconfigured")
+      this.#handlers.onReply(id, { ...reply, remedy: otherSettingsRemedy(this.#plan, reply.theirs) });
+    else if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
     else this.#handlers.onReply(id, isLate ? TOO_LATE : this.#withGuard(reply));
   }
 

@@ -96,7 +96,15 @@ export function checkVersion(version: string): string | undefined {
 }
 
 export function streamElsewhereWarning({ stream }: StreamSpec): string {
-  return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }), and restart this one. Only a separate cluster may use another bucket.`;
+  return `The stream ${stream} already exists on other NATS servers, probably beyond a leaf connection, and a second stream would give a name two holders. Give all nodes the servers that have the stream, in NATS_URL or jetstreamLeases({ servers }), and restart this one. Or move the leases here: stop the nodes that use that stream, wait for their ttlMs, delete it, and start one new node here. That node creates the stream, and running nodes then use it. Only a separate cluster may use another bucket.`;
+}
+
+/**
+ * A log keeps its first settings. Each node computes the replies itself, so a node of an earlier release would not notice a
+ * change, and would go on granting names with the former settings.
+ */
+export function otherSettingsRemedy({ stream }: StreamSpec, theirs: string): string {
+  return `The stream ${stream} keeps their settings, ${theirs}. Give this node the same. Or stop all nodes that have them, wait for their ttlMs, and delete the stream (nats stream rm ${stream}). Running nodes then create it with their own settings`;
 }
 
 /** @returns `elsewhere` if the stream exists, but not in the JetStream of this server */

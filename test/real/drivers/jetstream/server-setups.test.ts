@@ -83,6 +83,22 @@ test.concurrent("a node at the leaf creates no second stream while the hub is do
   await expect(streams.info(STREAM)).rejects.toThrow("not found");
 });
 
+test.concurrent("a refused node recovers when the stream is moved to its site", async () => {
+  const { hub, leaf } = await startSites();
+  const former = await member(hub, "a");
+  await propagate(hub, leaf);
+  const refused = new SessionClient(ownPeer(leaf, "b"), 0);
+  await eventually(() => refused.peer.warnings.length > 0);
+  expect(refused.peer.warnings.join()).toContain("delete it, and start one new node here");
+  await former.peer.close();
+  await (await adminOf(hub)).streams.delete(STREAM);
+  await propagate(hub, leaf);
+  const token = await (await member(leaf, "c")).take("x");
+  await openPastNewLog(refused);
+  expect(await refused.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  expect(await refused.take("y")).toBeGreaterThan(0);
+});
+
 test.concurrent("doctor reports a stream at another site, and a second stream", async () => {
   const { hub, leaf } = await startSites();
   const config = { name: STREAM, subjects: ["rollcall-lease.default.>"] };

@@ -2,8 +2,8 @@ import { hostname } from "node:os";
 import { type DestinationStream, destination, pino } from "pino";
 import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
-import { COMMAND_PREFIX, makeName } from "../kernel/ids.ts";
-import { ANY_PACKAGE, COMMAND, TARGET } from "../kernel/internal-symbols.ts";
+import { COMMAND_PREFIX, makeName, type NodeId } from "../kernel/ids.ts";
+import { ANY_PACKAGE, COMMAND, ON_OTHER_SECRET, TARGET } from "../kernel/internal-symbols.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment } from "./environment.ts";
 import { openLeases } from "./leases.ts";
@@ -15,6 +15,8 @@ interface OpenNodeOptions {
   readonly holdsNames?: boolean;
   /** See `TARGET`. */
   readonly target?: string | undefined;
+  /** See `ON_OTHER_SECRET`. */
+  readonly onOtherSecret?: (sender: NodeId) => void;
   /** Aborting this signal cancels startup, or stops the running node. */
   readonly signal?: AbortSignal | undefined;
   readonly logger?: Logger;
@@ -34,6 +36,7 @@ export async function openNode(
   return startNode({
     ...ANY_PACKAGE,
     ...{ [TARGET]: options.target, [COMMAND]: options.holdsNames !== true },
+    ...{ [ON_OTHER_SECRET]: options.onOtherSecret },
     cluster: environment.cluster,
     name: environment.node ?? makeName(`${hostname()}-rollcall`, new SystemRandom()),
     bus: busOf(environment),

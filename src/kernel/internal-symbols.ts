@@ -87,6 +87,9 @@ export const TARGET = Symbol.for("rollcall.target");
 /** An option of `startNode`: the node belongs to a command that holds no names, and has no say in whether other nodes start. */
 export const COMMAND = Symbol.for("rollcall.command");
 
+/** An option of `startNode`: called with the sender of each frame that is dropped for its secret. The log names only a few. */
+export const ON_OTHER_SECRET = Symbol.for("rollcall.onOtherSecret");
+
 /** An option of `createPubSub`: this node only follows the routing of the others, and has no say in it. */
 export const FOLLOWS_ROUTING = Symbol.for("rollcall.followsRouting");
 

@@ -5,7 +5,7 @@ import { hideSplitLogins, parseAddress, type ServerAddress } from "../../clients
 import { checkNatsOptions, type NatsSettings } from "../../clients/nats/options.ts";
 import { isHandshakeFirst, negotiateTls, TlsError } from "../../clients/nats/tls.ts";
 import { connectTo, type GreetedServer, probeServer } from "../../drivers/jetstream/connect.ts";
-import { ONE_SITE_ADVICE } from "../../drivers/jetstream/errors.ts";
+import { isDisabled, NO_ANSWER, ONE_SITE_ADVICE, refusalOf } from "../../drivers/jetstream/errors.ts";
 import { checkServerList, type ServerList } from "../../drivers/jetstream/server-list.ts";
 import {
   checkVersion,
@@ -147,7 +147,7 @@ export async function checkJetstream(environment: Environment): Promise<LeaseRep
       );
     return { findings, isUsed };
   } catch (error) {
-    const what = `Cannot use JetStream: ${messageOf(error)}`;
+    const what = `Cannot use JetStream: ${causeOf(error, connection, servers.own.address)}`;
     // This is a failure only if JetStream was configured explicitly. Otherwise strict names may not be needed.
     const finding =
       environment.leases === undefined
@@ -161,6 +161,15 @@ export async function checkJetstream(environment: Environment): Promise<LeaseRep
     // Limit the wait, because a hung server does not respond to closing either.
     await waitAtMost(realClock, REPLY_TIMEOUT_MS, connection.close());
   }
+}
+
+/** A cluster without JetStream does not refuse its requests, but leaves them unanswered. Only the greeting shows why. */
+function causeOf(error: unknown, { info }: NatsConnection, { label }: ServerAddress): string {
+  const failure = refusalOf(error);
+  const isSilent = failure.code === NO_ANSWER.code;
+  if (info !== undefined && info.jetstream !== true && (isSilent || isDisabled(failure)))
+    return `it is not enabled on ${label}, and no other server answers for it`;
+  return isSilent ? "it does not answer. A majority of its servers must be running" : failure.description;
 }
 
 /** Connects to each listed server that is up and accepts its login. */

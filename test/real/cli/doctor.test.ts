@@ -7,7 +7,7 @@ import { type Ended, rollcall, type Variables } from "../../support/cli/command.
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually, pause } from "../../support/eventually.ts";
 import { freePort } from "../../support/network/free-port.ts";
-import { NatsServer } from "../../support/servers/nats-server.ts";
+import { NatsServer, startNatsCluster } from "../../support/servers/nats-server.ts";
 import { RedisServer } from "../../support/servers/redis-server.ts";
 import { SilentServer } from "../../support/servers/silent-server.ts";
 
@@ -235,6 +235,31 @@ test("`doctor` fails on a mismatched cluster secret, and warns if the embedded b
   const alone = await doctor({ ROLLCALL_BUS_PORT: String(await freePort()) });
   expect(alone.code).toBe(0);
   expect(alone.lines.some((line) => /^warn bus: Nodes use the embedded bus/.test(line))).toBe(true);
+});
+
+test("`doctor` names a forgotten command with another secret, and passes", async () => {
+  await using nats = await NatsServer.start();
+  const logger = { debug() {}, info() {}, warn() {}, error() {} };
+  const start = (name: string, secret: string) =>
+    startNode({ cluster: "default", name, secret, logger, bus: natsBus({ servers: nats.url }) });
+  // A command of 0.10.0 shows only in its name.
+  await using command = await start("rollcall-cli-laptop", "this is the former secret");
+  await using _ = await start("web-1", "this is the secret");
+  const report = await doctor({ NATS_URL: nats.url, ROLLCALL_SECRET: "this is the secret" });
+  expect(report.lines.filter((line) => line.includes("secret"))).toEqual([
+    expect.stringMatching(new RegExp(`^warn secret: .*${command.id}`)),
+  ]);
+  expect(report.code).toBe(0);
+});
+
+test("`doctor` says that JetStream is not enabled on a cluster of three servers", async () => {
+  await using cluster = await startNatsCluster({ size: 3 });
+  const NATS_URL = cluster.servers.map(({ url }) => url).join();
+  const { code, lines } = await doctor({ NATS_URL, ROLLCALL_LEASES: "jetstream" });
+  expect(lines.join("\n")).toMatch(
+    /^fail leases: Cannot use JetStream: it is not enabled on .*127\.0\.0\.1/m,
+  );
+  expect(code).toBe(1);
 });
 
 test("`doctor` names a silent program on the embedded bus's port", async () => {

@@ -31,6 +31,9 @@ export interface ObservedFrame {
   readonly data: Uint8Array;
 }
 
+/** Returns true if the frame is to be lost for this receiver. */
+export type FrameFilter = (frame: Omit<ObservedFrame, "isLost">) => boolean;
+
 /**
  * A `MemoryNetwork` with links between its servers, and the faults and observations that `simulate` does not offer. A frame crosses
  * such a link between the sender's and the receiver's socket.
@@ -43,6 +46,7 @@ export class MultiServerNetwork extends MemoryNetwork {
   readonly #subscriptions = new Set<MemorySubscription>();
   /** The number of faults that duplicate the frames of each link. */
   readonly #repeats = new Map<MemoryLink, number>();
+  readonly #filters = new Set<FrameFilter>();
   #endPartition: (() => void) | undefined;
 
   constructor(options: MultiServerOptions) {
@@ -83,6 +87,12 @@ export class MultiServerNetwork extends MemoryNetwork {
     const link = this.link(from, to);
     addCount(this.#repeats, link, 1);
     return once(() => addCount(this.#repeats, link, -1));
+  }
+
+  /** Loses the frames that the filter chooses, until the returned function is called. */
+  lose(filter: FrameFilter): () => void {
+    this.#filters.add(filter);
+    return () => void this.#filters.delete(filter);
   }
 
   /** Drops a node's connection until `reconnect`. Frames in flight to or from it are lost. */
@@ -142,6 +152,20 @@ export class MultiServerNetwork extends MemoryNetwork {
         }
       });
     }
+  }
+
+  protected override transmit(
+    frame: Published,
+    to: MemoryConnection,
+    subscriptions: MemorySubscription[],
+  ): void {
+    const { from, subject, data } = frame;
+    for (const isChosen of this.#filters) {
+      if (!isChosen({ from: from.name, to: to.name, subject, data })) continue;
+      this.observe(frame, to, "lostOneWay");
+      return;
+    }
+    super.transmit(frame, to, subscriptions);
   }
 
   protected override carry(link: MemoryLink, arrive: () => void): void {

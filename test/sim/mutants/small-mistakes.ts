@@ -257,8 +257,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
       // The wait for receipts has the same check.
       {
         file: "src/wire/outbox.ts",
-        find: "if (!this.isFlowing || !(await repair.untilReceived(sequence)))",
-        replace: "if (!(await repair.untilReceived(sequence)))",
+        find: "if (!this.isFlowing || !(await receipts.untilReceived(sequence)))",
+        replace: "if (!(await receipts.untilReceived(sequence)))",
       },
     ],
     detectedBy: ["a flushed message survives its node's crash"],

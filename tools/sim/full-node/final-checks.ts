@@ -120,7 +120,7 @@ function checkNodeHasNoPendingWork(record: SimulationRecorder, { node, secondNam
     pendingCalls: stats.pendingCalls,
     pendingRequests: stats.pendingRequests,
     mailboxes: stats.mailboxes,
-    keptFrames: Number(partsOf(node).core.outbox.flow.repair.hasUnacknowledged),
+    keptFrames: Number(partsOf(node).core.outbox.flow.repair.receipts.hasUnacknowledged),
     awaitingNames: stats.awaitingNames,
     nameWatchers: nameWatchersOf(node) + nameWatchersOf(secondNamespace),
     malformed: stats.messages.malformed + stats.frames.dropped.malformed,

@@ -6,6 +6,7 @@ interface TrackedPromise {
   readonly description: string;
   readonly simulatedNode: NodeInstance;
   isSettled: boolean;
+  settledAtMs?: number;
 }
 
 /**
@@ -36,11 +37,13 @@ export class PromiseTracker {
     promise.then(
       (value) => {
         tracked.isSettled = true;
+        tracked.settledAtMs = record.cluster.nowMs;
         record.recordTraceEvent(simulatedNode.name, `${what}: done`);
         check.result?.(value);
       },
       (error: unknown) => {
         tracked.isSettled = true;
+        tracked.settledAtMs = record.cluster.nowMs;
         if (!(error instanceof RollcallError)) {
           record.reportViolation(
             "every error is a RollcallError",
@@ -85,6 +88,15 @@ export class PromiseTracker {
         !isSettled &&
         simulatedNode === on &&
         /^(register|takeover|transfer|unregister|bulk|aside) /.test(what),
+    );
+  }
+
+  /** True if a request to move this name has been pending since then, on a node that lived to see it. */
+  wasMovingSince(name: string, sinceMs: number): boolean {
+    return this.#trackedPromises.some(
+      ({ description, settledAtMs, simulatedNode }) =>
+        (settledAtMs === undefined ? simulatedNode.state !== "gone" : settledAtMs >= sinceMs) &&
+        ["takeover", "transfer"].some((kind) => description.startsWith(`${kind} ${name} `)),
     );
   }
 

@@ -221,6 +221,8 @@ export class WriteVisibilityChecker {
 
   /** True if the name was recently moved or released. Its new holder may have lost it again before other nodes know. */
   #mayNameHaveChangedOwner(name: string, sinceMs: number): boolean {
+    // A contested move over a distant link takes longer than the deadline.
+    if (this.#testApps.promiseTracker.wasMovingSince(name, sinceMs)) return true;
     const { plan, cluster } = this.#runRecorder;
     return plan.operations.some(
       (each) =>

@@ -13,8 +13,11 @@ export interface NodeView {
 /**
  * An event for a watcher of nodes. `suspect` is followed by `up` if the node responds, or by `down`. `gap` says that messages
  * from the node may have been lost. A `resync` replaces unread events, so it counts as a `gap` too.
- * A `gap` comes before any later message of that node is handled. It comes again once that node knows this one's groups and
- * subscriptions again, because its broadcasts skip this node until then.
+ *
+ * The node of a `gap` need not be up. One follows `down`, unless the node has stopped and all its messages have arrived, or it was
+ * a command of the CLI. When a node returns, a `gap` comes before any later message of that node is handled. It comes again once
+ * that node knows this one's groups and subscriptions again, because its broadcasts skip this node until then. While broadcasts
+ * skip this node because it is slow, `gap` repeats, and the last one follows the last skipped broadcast.
  */
 export type NodeEvent =
   | { readonly kind: "state" | "resync"; readonly nodes: readonly NodeView[] }

@@ -64,7 +64,7 @@ export const LINK_REPAIR: readonly Mutant[] = [
   {
     name: "link repair: a node is not told that its peer had declared it down",
     tier: "shell",
-    edits: [{ file: GAPS, find: "outbox.sendTo(node, USER, WAS_DOWN)", replace: "undefined" }],
+    edits: [{ file: GAPS, find: "this.notices.send(node)", replace: "undefined" }],
     detectedBy: [INVARIANT_GAP_IS_REPORTED],
     seeds: 300,
   },

@@ -25,9 +25,9 @@ export class ContactHistory {
     if (event.kind === "resync") this.#resyncAtMs.set(observer, nowMs);
     for (const { id } of "nodes" in event ? event.nodes : [event.node]) {
       const contact = this.#contactOf(observer, id);
-      contact.downUntilMs =
-        event.kind === "down" ? Number.POSITIVE_INFINITY : Math.min(contact.downUntilMs, nowMs);
       if (event.kind === "gap") contact.gapAtMs = nowMs;
+      else if (event.kind === "down") contact.downUntilMs = Number.POSITIVE_INFINITY;
+      else contact.downUntilMs = Math.min(contact.downUntilMs, nowMs);
     }
   }
 

@@ -1,4 +1,4 @@
-import type { ClusterNode, NodeEvent } from "../../../index.ts";
+import type { ClusterNode, NodeEvent, NodeView } from "../../../index.ts";
 import { asInternal, onMissedNode } from "../../../kernel/internal-symbols.ts";
 import { pause } from "../../../kernel/time/clock.ts";
 import type { Clients } from "../client-admission.ts";
@@ -24,16 +24,17 @@ export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: Abo
   let isRunning = false;
 
   async function follow(events: AsyncIterable<NodeEvent>): Promise<void> {
+    let previous: NodeEvent | undefined;
     for await (const event of events) {
-      if (event.kind === "gap" || event.kind === "resync") repair(true).catch(() => undefined);
-      if (event.kind !== "down") continue;
-      rejoinIfCutOff().catch(() => undefined);
-      // A peer that ends in a split, or crashes, cannot resend its last `disconnect`.
-      if (event.reason.kind !== "nodeDown" || event.reason.cause !== "left") recheckLogins();
+      // All servers see a crash, so rejoins would reload every page of the cluster. But its last `disconnect` may be lost.
+      if (event.kind === "gap" && isCrashOf(event.node, previous)) recheckLogins();
+      else if (event.kind === "gap" || event.kind === "resync") repair(true).catch(() => undefined);
+      else if (event.kind === "down") rejoinIfCutOff().catch(() => undefined);
+      previous = event;
     }
   }
 
-  /** A peer that broadcasts and leaves while this node is off the bus never returns, so it causes no `gap`. */
+  /** A peer that broadcasts and leaves while this node is off the bus never returns, so it looks like a crash. */
   async function rejoinIfCutOff(): Promise<void> {
     const { reconnects } = node.stats();
     await untilConnected();
@@ -68,4 +69,10 @@ export function rejoinAfterGaps(node: ClusterNode, clients: Clients, signal: Abo
   onMissedNode(node, recheckLogins, signal);
   // This and the waits above fail only when the node or the server has stopped.
   follow(node.watchNodes(asInternal({ signal }))).catch(() => undefined);
+}
+
+/** True if the event says that the node is down without having left. Its `gap` follows that event directly. */
+function isCrashOf(node: NodeView, event: NodeEvent | undefined): boolean {
+  if (event?.kind !== "down" || event.node.id !== node.id) return false;
+  return event.reason.kind !== "nodeDown" || event.reason.cause !== "left";
 }

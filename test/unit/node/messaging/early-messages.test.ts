@@ -3,7 +3,7 @@ import { makeIncarnation, makeNodeId, type NodeId } from "../../../../src/kernel
 import { EarlyMessages } from "../../../../src/node/messaging/early-messages.ts";
 import { Deadlines } from "../../../../src/runtime/scheduling/deadlines.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
-import { USER_FAMILY } from "../../../../src/wire/frame.ts";
+import { REPEATED_FAMILY, USER_FAMILY } from "../../../../src/wire/frame.ts";
 
 const MIB = 1024 * 1024;
 
@@ -15,6 +15,7 @@ class EarlyMessagesFixture {
   readonly clock = new VirtualClock();
   readonly deadlines = new Deadlines(this.clock);
   readonly early: EarlyMessages;
+  readonly gaps: NodeId[] = [];
   dropped = 0;
 
   constructor() {
@@ -23,6 +24,7 @@ class EarlyMessagesFixture {
       onDropped: (segments) => {
         this.dropped += segments;
       },
+      onGap: (node) => this.gaps.push(node),
     });
   }
 
@@ -42,6 +44,23 @@ describe("early messages", () => {
     clock.advanceBy(5_001);
     expect(early.take(silent)).toEqual([]);
     expect(deadlines.size).toBe(0);
+  });
+
+  test("expired sends give a gap, and expired calls do not", () => {
+    const { clock, early, gaps } = new EarlyMessagesFixture();
+    early.add(nodeOf(1), { family: REPEATED_FAMILY, content: new Uint8Array(1) });
+    early.add(nodeOf(2), { family: USER_FAMILY, content: new Uint8Array(1) });
+    clock.advanceBy(5_001);
+    expect(gaps).toEqual([nodeOf(1)]);
+  });
+
+  test("sends that find the buffer full give one gap when their node is up", () => {
+    const { early, gaps } = new EarlyMessagesFixture();
+    const segment = { family: REPEATED_FAMILY, content: new Uint8Array(12 * MIB) };
+    for (let count = 0; count < 4; count += 1) early.add(nodeOf(1), segment);
+    expect(gaps).toEqual([]);
+    expect(early.take(nodeOf(1))).toHaveLength(2);
+    expect(gaps).toEqual([nodeOf(1)]);
   });
 
   test.each([0, 1, 1_000])(

@@ -321,11 +321,6 @@ export class WatchEventReplayer {
         this.nodes.set(...toNodeEntry(event.node));
         return;
       case "gap":
-        if (!this.nodes.has(event.node.id))
-          this.#runRecorder.reportViolation(
-            "a gap event names a node that is up",
-            `${event.node.id} on ${this.#nodeInstance.name}`,
-          );
         return;
     }
   }

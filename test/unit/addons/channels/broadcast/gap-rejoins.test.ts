@@ -126,6 +126,18 @@ test("a page stays live when another node is killed", () =>
     expect(page.statuses).toEqual([]);
   }));
 
+test("a page reloads if a node stops before its last broadcast has arrived", () =>
+  withPage("table", async ({ page, raise, sim, web, worker }) => {
+    sim.deafen(worker, web);
+    await raise();
+    await sim.sleep(10);
+    sim.heal();
+    sim.deafen(web, worker);
+    await worker.stop();
+    await sim.sleep(15_000);
+    expect(page).toEqual({ statuses: ["stale", "live"], shown: 2 });
+  }));
+
 test("a user whose removal was lost in a gap is refused afterwards", () =>
   withPage("table", async (stage) => {
     await inOutage(stage, () => {

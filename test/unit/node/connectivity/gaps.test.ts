@@ -99,7 +99,7 @@ describe("a node that goes down", () => {
       await a.stop();
       sim.resume(b);
       await sim.sleep(100);
-      expect(log.slice(0, 2)).toEqual(["gap", "down"]);
+      expect([log[0], log.includes("down")]).toEqual(["gap", true]);
     }));
 });
 

@@ -20,6 +20,8 @@ export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 export const LEASE_PROBLEM = Symbol.for("rollcall.leaseProblem");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
+/** A method of a node: see `waitForOutbox`. */
+export const WAIT_FOR_OUTBOX = Symbol.for("rollcall.waitForOutbox");
 /** A method of a node: see `onMissedNode`. */
 export const ON_MISSED_NODE = Symbol.for("rollcall.onMissedNode");
 /** A method of a node: see `wentAway` in `api/launch.ts`. */
@@ -168,6 +170,11 @@ export function refusalOf(watch: object): string | undefined {
 /** True while the node has no connection to the bus. */
 export function isOffBus(node: object): boolean {
   return (node as { [OFF_BUS]?: () => boolean })[OFF_BUS]?.() ?? false;
+}
+
+/** After the outbox has refused a message for this process, resolves when it is time to try again. */
+export function waitForOutbox(node: object, to: Pid): Promise<unknown> | undefined {
+  return (node as { [WAIT_FOR_OUTBOX]?: (to: Pid) => Promise<unknown> })[WAIT_FOR_OUTBOX]?.(to);
 }
 
 /** Calls `run` each time another node may have come and gone while this one was off the bus or blocked, until `signal` aborts. */

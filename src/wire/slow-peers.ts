@@ -38,9 +38,11 @@ export class SlowPeers {
     this.#queues = queues;
   }
 
-  /** The bytes that wait for peers that have stopped reading. */
-  get silentBytes(): number {
-    return sumOf(this.#queues.backlogged, (peer) => (peer.silentTicks < SLOW_SILENT_TICKS ? 0 : peer.bytes));
+  /** The bytes that wait for other peers that have stopped reading. */
+  silentBytes(except: NodeId): number {
+    return sumOf(this.#queues.backlogged, ({ bytes, node, silentTicks }) =>
+      node === except || silentTicks < SLOW_SILENT_TICKS ? 0 : bytes,
+    );
   }
 
   /** Returns the peers with the largest queues if these total at least `minBytes`, and otherwise none. */

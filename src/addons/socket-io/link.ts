@@ -25,7 +25,7 @@ export type Frame = readonly [
 ];
 
 export interface LinkOwner {
-  /** Returns false if the frame was not sent. */
+  /** Returns false if the frame was not sent. The owner then calls `flush` when there is room. */
   transmit(frame: Frame): boolean;
   onLine(line: string): void;
   /** True if these lines cannot be handled without a current `peerToLocalMs`. */
@@ -85,7 +85,7 @@ export class PeerLink {
   }
 
   get needsTick(): boolean {
-    return this.#needsProbe || this.hasUnsent || this.#in.unackedBytes > 0;
+    return this.#needsProbe || this.#in.unackedBytes > 0;
   }
 
   /** A peer whose stream this side has forgotten has nothing unacknowledged, so the side that sees a gap must ask too. */
@@ -94,7 +94,6 @@ export class PeerLink {
   }
 
   tick(nowMs: number): void {
-    this.flush(nowMs);
     const isProbeDue = this.#needsProbe && nowMs - this.#probedAtMs >= PROBE_MS;
     if (isProbeDue) this.#probedAtMs = nowMs;
     if (isProbeDue && this.#out.chunks.length > 0) this.#out.probes += 1;

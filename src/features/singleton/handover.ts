@@ -3,7 +3,7 @@ import type { Member } from "../../groups/types.ts";
 import { TimeoutError } from "../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal-symbols.ts";
-import { MAX_TIMER_MS, monotonicNow, nextMicrotask, pause, waitAtMost } from "../../kernel/time/clock.ts";
+import { MAX_TIMER_MS, monotonicNow, nextMicrotask, waitAtMost } from "../../kernel/time/clock.ts";
 import { Envelope, Value } from "../../kernel/values/value.ts";
 import type { ByteLimit } from "../../kernel/values/value-walk.ts";
 import type { NodeCore } from "../../node/core.ts";
@@ -34,8 +34,6 @@ const FETCH_STATE_MS = 5_000;
 const LATE_STATE_MS = 25_000;
 /** It waits longer for a large state, which may cross two slow links: to the bus and from it. */
 const FETCH_MS_PER_BYTE = 2 / SLOW_LINK_BYTES_PER_MS;
-/** States may take this share of `limits.outboundBytes`. Further ones wait, because a reply that does not fit is lost. */
-const SENDING = { shareOfOutbox: 1 / 2, pollMs: 50 } as const;
 
 /** The request for a state. Without this text, a node of 0.10.0 would not send a large one in pieces. */
 const TAKE = "take in pieces";
@@ -89,22 +87,28 @@ export class JobHandover {
   }
 
   /** Answers the next holder's request for the state. */
-  readonly give = (request: unknown, context: ProcessContext): unknown => {
-    const { clock, counts, limits, self } = this.#core;
+  readonly give = (_request: unknown, context: ProcessContext): unknown => {
+    const { outbox, self } = this.#core;
+    const to = callerOf(context)?.node ?? self;
     const bytes = this.#offer?.state.bytes;
     if (bytes !== undefined && bytes.length > pieceBytesOf(this.#core)) {
-      const { large, process } = serveLargeState(this.#core, bytes, callerOf(context)?.node ?? self);
+      const { large, process } = serveLargeState(this.#core, bytes, to);
       this.#stateSent = process.exited;
       this.pop();
       return { large };
     }
-    const roomBytes = limits.outboundBytes * SENDING.shareOfOutbox - counts.handoverBytes;
-    if (bytes !== undefined && counts.handoverBytes > 0 && bytes.length > roomBytes)
-      return pause(clock, SENDING.pollMs).then(() => this.give(request, context));
+    if (bytes === undefined || to === self) return this.#reply();
+    // A reply that does not fit is lost.
+    return (
+      outbox.room.take(to, bytes.length, () => this.hasState)?.then(() => this.#reply()) ?? this.#reply()
+    );
+  };
+
+  #reply(): Envelope<StateReply> | undefined {
     const state = this.pop();
     if (state !== undefined) this.#stateSent = this.#untilSent(state.bytes.length);
     return state && new Envelope({ state: state.get() });
-  };
+  }
 
   /** Announces the handover state. Call it before releasing the name, so that the next holder knows that there is state to fetch. */
   async offer(state: Value | undefined): Promise<void> {

@@ -31,9 +31,9 @@ export function serveLargeState(core: NodeCore, state: Uint8Array, reader: NodeI
   const serve = async (offset: unknown): Promise<unknown> => {
     if (typeof offset !== "number") return process.exit();
     askedAtMs = monotonicNow(clock);
-    // Leave room for the node's other messages.
-    while (outbox.flow.bytes > limits.outboundBytes / 2 && process.alive) await pause(clock, RETRY_MS);
-    return new Envelope(state.subarray(offset, offset + pieceBytes));
+    const piece = state.subarray(offset, offset + pieceBytes);
+    await outbox.room.take(reader, piece.length, () => process.alive);
+    return new Envelope(piece);
   };
   const settings = checkSpawnOptions(serve, asInternal({ onNotice() {} }), limits.mailbox);
   const process: LocalProcess = spawnProcess(core, { ...settings, describe: "internal" });

@@ -57,10 +57,9 @@ export type SenderState =
   /** The name still leads to a process that has refused messages, or cannot be reached. */
   | { readonly kind: "backingOff"; readonly waitMs: number }
   /** `isBacklog` exempts the messages from `limits.mailbox`. */
-  | { readonly kind: "sending"; readonly pid: Pid; readonly count: number; readonly isBacklog: boolean }
-  | { readonly kind: "awaitingRoom"; readonly waitMs: number };
+  | { readonly kind: "sending"; readonly pid: Pid; readonly count: number; readonly isBacklog: boolean };
 
-/** The result of `lookingUp` or `sending`. */
+/** The result of `lookingUp`. */
 export type Outcome =
   | {
       readonly kind: "answered";
@@ -68,8 +67,7 @@ export type Outcome =
       readonly isUp: boolean;
       readonly hasLeft?: boolean;
     }
-  | { readonly kind: "failed"; readonly error: unknown }
-  | { readonly kind: "outboxFull"; readonly sent: number };
+  | { readonly kind: "failed"; readonly error: unknown };
 
 /** What has happened since the sender was last `direct`. */
 class HoldHistory {
@@ -85,7 +83,6 @@ class HoldHistory {
   arrivalsAtSend: number | undefined;
   /** When the messages last moved, or waited only for other traffic. */
   progressAtMs = Number.NEGATIVE_INFINITY;
-  outboxFullSinceMs: number | undefined;
   delaysDrainUntilMs = Number.POSITIVE_INFINITY;
 }
 
@@ -146,9 +143,7 @@ export class SenderMachine {
   /** Called when the shell has done what the current state asks for, and messages are still held. */
   next(facts: Facts, outcome?: Outcome): SenderState {
     const state = this.#state;
-    if (outcome?.kind === "outboxFull") this.#state = this.#awaitRoom(facts, outcome.sent);
-    else if (state.kind === "lookingUp" && outcome)
-      this.#state = this.#afterLookup(state.began, facts, outcome);
+    if (state.kind === "lookingUp" && outcome) this.#state = this.#afterLookup(state.began, facts, outcome);
     else this.#state = this.#findHolder(facts);
     return this.#state;
   }
@@ -163,7 +158,7 @@ export class SenderMachine {
     return { kind: "lookingUp", began: facts };
   }
 
-  #afterLookup(began: Facts, facts: Facts, outcome: Exclude<Outcome, { kind: "outboxFull" }>): SenderState {
+  #afterLookup(began: Facts, facts: Facts, outcome: Outcome): SenderState {
     const history = this.#history;
     if (outcome.kind === "failed") {
       history.hasFailedLookup = true;
@@ -230,13 +225,6 @@ export class SenderMachine {
     this.#history.hasAwaitedJob = true;
     this.#history.awaited = stopping ?? this.#history.awaited;
     return { kind: "awaitingJob", waitMs: RECHECK_MS };
-  }
-
-  /** This wait needs no limit: the outbox empties, or failure detection declares the holder's node down. */
-  #awaitRoom({ nowMs }: Facts, sent: number): SenderState {
-    const sinceMs = sent > 0 ? nowMs : (this.#history.outboxFullSinceMs ?? nowMs);
-    this.#history.outboxFullSinceMs = sinceMs;
-    return { kind: "awaitingRoom", waitMs: retryMs(nowMs - sinceMs) };
   }
 
   /** Returns undefined once the vacancy is over. */

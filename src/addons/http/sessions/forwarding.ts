@@ -24,7 +24,7 @@ export async function forwardRequest(
 ): Promise<Response> {
   try {
     return await forwardOnce(c, relay, home).catch((error) => {
-      // A short loss of the bus breaks tunnels. Only a GET is safe to repeat.
+      // The link resends lost frames, but a gap or a full outbox still breaks tunnels. Only a GET is safe to repeat.
       if (c.req.method !== "GET" || !isBrokenTunnel(error)) throw error;
       return forwardOnce(c, relay, home);
     });

@@ -27,7 +27,10 @@ interface TunnelOptions {
 
 /** Maximum data bytes per message, small enough for a bus with a low payload limit. */
 const CHUNK_BYTES = 32 * 1024;
-/** How often the opening end checks that the other end is alive. The other end needs no check, because its streams send pings. */
+/**
+ * How often the opening end checks the other end. A request that waits has no call pending, so nothing else reports a crash, or a
+ * `close` that a gap or a full outbox has dropped. The other end needs no check, because its streams send pings.
+ */
 const PROBE_EVERY_MS = 5_000;
 
 /** One end of a tunnel: a duplex byte stream between two servers of the cluster, carried over the bus. */

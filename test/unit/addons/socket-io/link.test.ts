@@ -39,6 +39,7 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
         [a, b],
         [b, a],
       ] as const) {
+        from.link.flush(from.now());
         from.link.tick(from.now());
         nowMs += 50;
         from.frames += from.outbox.length;

@@ -116,7 +116,6 @@ test("a holder that keeps refusing is tried less often", () => {
 test("only the time without a holder expires a send", () => {
   const { machine, step } = setUp(false);
   step({ holder: OLD, nowMs: 100_000 });
-  expect(step({}, { kind: "outboxFull", sent: 0 }).kind).toBe("awaitingRoom");
   step({ holder: undefined, job: UNPLACED, nowMs: 150_000 });
   expect([159_999, 160_000].map((nowMs) => machine.hasExpired(0, nowMs))).toEqual([false, true]);
 });

@@ -1,8 +1,9 @@
 import { getOrCreate } from "../../../../kernel/collections/get-or-create.ts";
 import { BusClosedError, LimitExceededError, messageOf } from "../../../../kernel/errors/errors.ts";
 import { nodeOfPid, type Pid } from "../../../../kernel/ids.ts";
+import { sumOf } from "../../../../kernel/telemetry/gauges.ts";
 import { MAX_TIMER_MS, monotonicNow, pause } from "../../../../kernel/time/clock.ts";
-import { fetchLargeState, serveLargeState } from "../../../../node/messaging/large-state.ts";
+import { fetchLargeState, pieceBytesOf, serveLargeState } from "../../../../node/messaging/large-state.ts";
 import { isLostCall } from "../../../../runtime/calls/lost-calls.ts";
 import type { Cluster } from "../../cluster.ts";
 import { HANDOVER, type HandoverFields, type HostRequest, LARGE_HANDOVER } from "../../messages.ts";
@@ -225,9 +226,11 @@ export class Handover {
         return await this.#call(to, { shard, records, isRegrouped: route.isRegrouped === true }, timeoutMs);
       } catch (error) {
         if (error instanceof BusClosedError) throw error;
+        await pause(clock, RETRY_MS);
         // Each attempt encodes the states, so let a full queue shrink first.
-        do await pause(clock, RETRY_MS);
-        while (outbox.flow.bytes > limits.outboundBytes / 2 && monotonicNow(clock) < endsAtMs);
+        const bytes = sumOf(records, ([, { state }]) => state.length);
+        const isWanted = (): boolean => monotonicNow(clock) < endsAtMs && nextOwner() === to;
+        await outbox.room.take(nodeOfPid(to), Math.min(bytes, pieceBytesOf(cluster.core)), isWanted);
         // A host that has left without confirming the states has not passed them on.
         const isReplaced = !placement.isHost(to) && (nextOwner() ?? to) !== to;
         if (!isReplaced && (!this.#mayResend(shard, error) || monotonicNow(clock) >= endsAtMs)) throw error;

@@ -1,8 +1,11 @@
 import { expect, test } from "vitest";
+import { Appender } from "../../../../../src/addons/channels/history/appender.ts";
 import { History, type HistoryParts } from "../../../../../src/addons/channels/history/history.ts";
+import { defineLog } from "../../../../../src/addons/channels/history/log.ts";
 import type { ClusterNode } from "../../../../../src/api/cluster-node.ts";
 import { partsOf } from "../../../../../src/api/running-node.ts";
 import { exposeGauges } from "../../../../../src/kernel/telemetry/gauges.ts";
+import { loseFrame } from "../../../../support/network/lose-frame.ts";
 import { failureOf, startCluster } from "../../../features/objects/cluster.ts";
 import { feedParts, owner } from "../feed-parts.ts";
 
@@ -211,4 +214,22 @@ test("a client that tracks recent messages gets a copy of its own broadcast, mar
   await shells.until(history.append("room", "said", '{"n":1}', "ann"));
   await shells.run(100);
   expect(frames).toEqual([["phx_cursor", ["said", { n: 1 }]]]);
+});
+
+test.each(["request", "reply"])("a broadcast is saved once although its %s is lost", async (which) => {
+  const { shells, visit } = await start("lost frame");
+  const writer = await shells.start("writer");
+  const limits = { historyBytes: 262_144, historyMs: HOUR_MS, historyQueueBytes: 1_000_000 };
+  const type = defineLog({ ...limits, name: "test", isStored: true, random: () => "unused" });
+  const appender = new Appender({ ...feedParts(writer, shells.clock), limits }, type, "writer");
+  const say = (n: number) => shells.until(appender.append("room", ["said", JSON.stringify({ n })]), 2_500);
+  const first = await say(1);
+  const sender = which === "request" ? "writer" : "a";
+  const { lost } = loseFrame(
+    shells.network,
+    ({ from, hasUserMessages }) => from === sender && hasUserMessages,
+  );
+  await say(2);
+  expect(lost).toHaveLength(1);
+  expect((await visit(first)).got).toEqual([2]);
 });

@@ -19,7 +19,7 @@ function setUp(strict = false) {
       core: {
         clock,
         limits: { callMs: 300, drainMs: 0 },
-        outbox: { flow: { bytes: 0 }, maxBodyBytes: 4_000 },
+        outbox: { room: { take() {} }, maxBodyBytes: 4_000 },
         drainDeadline: {},
         message: { bytes: 2_000 },
       },

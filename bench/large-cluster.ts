@@ -1,5 +1,6 @@
 // `npm run bench:nodes`: a large cluster in virtual time. See docs/internals/benchmarks.md.
 // The nodes are complete, start 100 at once, and each have a name and a membership.
+// In one step, each also broadcasts once a second.
 import { parseArgs } from "node:util";
 import type { ClusterNode } from "../src/index.ts";
 import type * as Testing from "../src/testing.ts";
@@ -12,6 +13,9 @@ if (![size, batch].every(Number.isSafeInteger) || size < 4 || batch < 1)
   throw new Error("Usage: npm run bench:nodes -- [--nodes 1000] [--batch 100]");
 
 const GROUP = "workers";
+const LISTENERS = "listeners";
+/** With up to 200 nodes, this includes the acknowledgements that find no place in a heartbeat. */
+const TRAFFIC_SECONDS = 20;
 const POLL_MS = 100;
 const WITHIN_MS = 120_000;
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -65,10 +69,44 @@ async function workload(sim: Testing.Simulation): Promise<void> {
   await step("start", async () => {
     while (started < size) await Promise.all(Array.from({ length: Math.min(batch, size - started) }, start));
   });
+  await step("broadcasts", () => broadcast(sim, [...live]));
   await step("kill", () => sim.kill(remove()));
   await step("hang", () => void sim.pause(remove()));
   await step("join", start);
   for (const node of sim.nodes) sim.kill(node);
+}
+
+/** Lets each node broadcast once a second, and prints what a node receives for each broadcast, including heartbeats. */
+async function broadcast(sim: Testing.Simulation, nodes: readonly ClusterNode[]): Promise<void> {
+  const total = (key: "bytesReceived" | "received"): number =>
+    nodes.reduce((sum, node) => sum + node.stats().frames[key], 0);
+  let deliveries = 0;
+  const count = (): void => {
+    deliveries += 1;
+  };
+  const listeners = nodes.map((node) => {
+    const listener = node.spawn(count);
+    node.groups.join(LISTENERS, listener);
+    return listener;
+  });
+  while (nodes.some((node) => node.groups.count(LISTENERS) < nodes.length)) await sim.sleep(POLL_MS);
+  const [bytes, frames] = [total("bytesReceived"), total("received")];
+  await Promise.all(
+    nodes.map(async (node) => {
+      await sim.sleep(sim.random() * 1_000);
+      for (let second = 0; second < TRAFFIC_SECONDS; second += 1) {
+        node.groups.publish(LISTENERS, "hello");
+        await sim.sleep(1_000);
+      }
+    }),
+  );
+  const expected = nodes.length ** 2 * TRAFFIC_SECONDS;
+  if (deliveries !== expected) throw new Error(`${deliveries} of ${expected} messages have arrived.`);
+  const received = nodes.length * (nodes.length - 1) * TRAFFIC_SECONDS;
+  const bytesEach = ((total("bytesReceived") - bytes) / received).toFixed(0);
+  const framesEach = ((total("received") - frames) / received).toFixed(2);
+  console.log(`for each broadcast, a node receives ${bytesEach} bytes in ${framesEach} frames`);
+  for (const listener of listeners) listener.exit();
 }
 
 function checkTables(node: ClusterNode, live: ReadonlySet<ClusterNode>): void {

@@ -41,3 +41,8 @@ export const DEFAULT_TIMES: DetectionTimes = {
 export function beatIntervalMs(times: DetectionTimes, nodes: number): number {
   return Math.max(times.heartbeatMs, nodes * BEAT_MS_PER_NODE);
 }
+
+/** Returns for how long a peer may be silent before it is declared down. It grows with the heartbeat interval. */
+export function downAfterMs(times: DetectionTimes, nodes: number): number {
+  return (times.deadAfterMs * beatIntervalMs(times, nodes)) / times.heartbeatMs;
+}

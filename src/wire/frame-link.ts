@@ -15,6 +15,10 @@ export class FrameLink {
   /** The last frame that this node has taken from the peer, and whether the peer waits to hear that. */
   has = 0;
   isAckDue = false;
+  /** The heartbeats in a row that had no place for that acknowledgement. */
+  ackWaitBeats = 0;
+  /** The last frame that the peer has acknowledged. */
+  acknowledged = 0;
   /** The newest frame of the peer that was found missing. */
   awaited = 0;
   awaitedUntilMs = 0;
@@ -51,6 +55,7 @@ export class FrameLink {
     let count = 0;
     while (count < kept.length && (kept[count] as OutgoingFrame).sequence <= has) count += 1;
     if (count === 0) return false;
+    this.acknowledged = has;
     if (count === kept.length) this.kept = [];
     else kept.splice(0, count);
     this.silentTicks = 0;

@@ -74,6 +74,11 @@ export class OutgoingFrame {
     return sends;
   }
 
+  /** The encoded calls, replies and notices. */
+  get callMessages(): readonly Uint8Array[] {
+    return this.segments.flatMap((each) => ("stream" in each && each.stream === USER ? each.messages : []));
+  }
+
   /** @returns the number of bytes added to the frame */
   append(stream: Stream, message: Uint8Array, small = false): number {
     const before = this.bytes;

@@ -5,6 +5,7 @@ import {
   RollcallError,
 } from "../../kernel/errors/errors.ts";
 import { quote } from "../../kernel/errors/quote.ts";
+import { markUnsentAnswer } from "../../kernel/errors/unsent-answer.ts";
 import { isPid, type NodeId } from "../../kernel/ids.ts";
 import { runCaught } from "../../kernel/user-code.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
@@ -12,6 +13,7 @@ import { briefTraceOf, UNSENDABLE_ERROR, unsentReplyError } from "../../runtime/
 import { USER } from "../../wire/frame.ts";
 import { userMessages } from "../../wire/message-wire.ts";
 import { framingBytes } from "../../wire/outgoing-frame.ts";
+import { undeliverable } from "../../wire/payload-limit.ts";
 import type { NodeCore } from "../core.ts";
 
 const ADDRESSED_TO = " The message was for ";
@@ -19,8 +21,8 @@ const ADDRESSED_TO = " The message was for ";
 const MISUSE_PATH = /^(to|group|topic|options)\b/;
 
 /**
- * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect. The message is
- * never sent, so the local or remote caller gets an error.
+ * Fails a queued call or reply that no longer fits, because the bus has a smaller size limit after a reconnect, or on the way to
+ * its receiver. The message never arrives, so the local or remote caller gets an error.
  *
  * @returns the failures that take the place of replies. If they were sent later, the caller could take its calls for lost
  */
@@ -29,12 +31,17 @@ export function failUnsent(
   to: NodeId,
   message: Uint8Array,
   error: LimitExceededError,
+  why: "large" | "undeliverable",
 ): readonly Uint8Array[] {
   const failures: Uint8Array[] = [];
+  const replyError = (bytes: number): unknown =>
+    why === "large"
+      ? unsentReplyError(error, bytes)
+      : markUnsentAnswer(undeliverable(bytes), "tooLargeForBus");
   for (const unsent of userMessages.decodeAll(message)) {
     if (unsent.kind === "call") calls.find(to, unsent.call)?.reject(error);
     if (unsent.kind !== "reply" && unsent.kind !== "failure") continue;
-    const cause = unsent.kind === "reply" ? unsentReplyError(error, unsent.payload.length) : UNSENDABLE_ERROR;
+    const cause = unsent.kind === "reply" ? replyError(unsent.payload.length) : UNSENDABLE_ERROR;
     const failure = userMessages.encode({
       kind: "failure",
       call: unsent.call,

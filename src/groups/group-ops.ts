@@ -1,6 +1,16 @@
 import { MalformedError } from "../kernel/errors/malformed.ts";
 import type { ProcessExit } from "../replication/process-exit.ts";
-import { type Field, nat, type RecordOf, type Shape, text, type Variants, value } from "../wire/schema.ts";
+import {
+  type Field,
+  flag,
+  nat,
+  type RecordOf,
+  type Shape,
+  text,
+  trailing,
+  type Variants,
+  value,
+} from "../wire/schema.ts";
 
 /** An integer of at least 1. Serials start at 1, and a member has joined at least once. */
 const positive: Field<number> = {
@@ -20,8 +30,12 @@ export const memberPut = {
   joins: positive,
 } as const satisfies Shape;
 
-/** Log operation that removes a member, which has left as often as it joined. */
-export const memberDrop = { group: text, serial: positive } as const satisfies Shape;
+/** Log operation that removes a member, which has left as often as it joined. `isShutdown` is set if a drain made it leave. */
+export const memberDrop = {
+  group: text,
+  serial: positive,
+  isShutdown: trailing(flag),
+} as const satisfies Shape;
 
 /** Wire formats of the group operations in a node's log, for the union of all operations. */
 export const groupOperations = {

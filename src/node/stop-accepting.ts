@@ -57,7 +57,8 @@ function leaveGroups({ core, scopes }: NodeParts, process: LocalProcess): void {
     for (const group of groups.groupsOf(process.pid)) {
       const member = core.machine.groups(scope)?.member(group, process.pid);
       if (member === undefined || isPresenceGroup(group)) continue;
-      groups.leave(group, Array(member.joins).fill(process.pid));
+      const pids = Array(member.joins).fill(process.pid);
+      core.machineDriver.feed({ kind: "leave", scope, group, pids, isShutdown: true });
       const former = getOrCreate(core.formerMembers, keyOf(scope, group), () => new Map());
       former.set(process.pid, member);
       process.onEnd(() => former.delete(process.pid));

@@ -61,6 +61,10 @@ export class OutgoingFrame {
   sentUpTo = 0;
   /** For a broadcast, the peers that are skipped because their queues are full. */
   skipped: readonly NodeId[] | undefined;
+  /** True if a one-way message goes to one process, not to the members of a group. */
+  hasSendToProcess = false;
+  /** For a broadcast, the nodes that have a member for one of its messages. The others only hear it. */
+  #receivers: readonly NodeId[] | Set<NodeId> | undefined;
 
   constructor(route: Route) {
     this.route = route;
@@ -79,6 +83,21 @@ export class OutgoingFrame {
     return this.segments.flatMap((each) => ("stream" in each && each.stream === USER ? each.messages : []));
   }
 
+  /** True if a process of this node would miss a one-way message without the frame. */
+  hasSendsFor(node: NodeId): boolean {
+    const receivers = this.#receivers;
+    const isReceiver = receivers instanceof Set ? receivers.has(node) : (receivers?.includes(node) ?? true);
+    return isReceiver && this.sends > 0;
+  }
+
+  /** Most broadcasts in a frame have the same receivers, and need no set. */
+  addReceivers(nodes: readonly NodeId[]): void {
+    const known = this.#receivers;
+    if (known === undefined) this.#receivers = nodes;
+    else if (known instanceof Set) for (const node of nodes) known.add(node);
+    else if (!startsWith(known, nodes)) this.#receivers = new Set([...known, ...nodes]);
+  }
+
   /** @returns the number of bytes added to the frame */
   append(stream: Stream, message: Uint8Array, small = false): number {
     const before = this.bytes;
@@ -89,6 +108,7 @@ export class OutgoingFrame {
       last = { stream, messages: [message], bytes };
       this.segments = appended(this.segments, last);
       this.bytes += SEGMENT_BYTES + bytes;
+      if (stream.isToProcess === true) this.hasSendToProcess = true;
     } else {
       last.messages.push(message);
     }
@@ -132,6 +152,8 @@ export class OutgoingFrame {
     copy.smallBytes = this.smallBytes;
     copy.userMessages = this.userMessages;
     copy.stateMessages = this.stateMessages;
+    copy.hasSendToProcess = this.hasSendToProcess;
+    copy.#receivers = this.#receivers;
     return copy;
   }
 
@@ -162,6 +184,8 @@ export class OutgoingFrame {
         for (const part of fits ? [message] : cut(stream, message)) {
           if (last === undefined || last.bytes + framingBytes(stream) + part.length > maxBytes) {
             last = new OutgoingFrame(this.route);
+            last.hasSendToProcess = this.hasSendToProcess;
+            last.#receivers = this.#receivers;
             frames.push(last);
           }
           last.append(stream, part);
@@ -206,6 +230,11 @@ export class OutgoingFrame {
     this.segments = this.segments.filter((segment) => !("stream" in segment) || isKept(segment));
     this.bytes = sizeOf(this.segments);
   }
+}
+
+function startsWith(list: readonly NodeId[], start: readonly NodeId[]): boolean {
+  for (let index = 0; index < start.length; index += 1) if (list[index] !== start[index]) return false;
+  return true;
 }
 
 function unpack(segment: Segment | Uint8Array): readonly Segment[] {

@@ -112,7 +112,7 @@ test("flushed() outlasts a frozen receiver that takes long to become suspect", (
       const { pid } = receiver.spawn(() => undefined);
       sim.pause(receiver);
       sender.send(pid, 1);
-      await expect(sender.flushed()).resolves.toBeUndefined();
+      await expect(sender.flushed()).rejects.toMatchObject({ code: "NODE_DOWN", node: receiver.id });
     },
     { logger, failureDetection: { suspectAfterMs: 10_000 } },
   ));

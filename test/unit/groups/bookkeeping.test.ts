@@ -58,7 +58,7 @@ test("group queries agree with the replication log after each change", () => {
       write(
         [
           joins === 0
-            ? { kind: "memberDrop", ...place }
+            ? { kind: "memberDrop", isShutdown: undefined, ...place }
             : { kind: "memberPut", ...place, joins, meta: metaOf(meta) },
         ],
         owner,

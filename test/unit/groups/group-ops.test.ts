@@ -21,7 +21,7 @@ test.each<[string, MessageOf<typeof operations>]>([
       joins: 70_000,
     },
   ],
-  ["leave", { kind: "memberDrop", group: "💥", serial: 36 }],
+  ["leave", { kind: "memberDrop", isShutdown: undefined, group: "💥", serial: 36 }],
 ])("a process group operation survives encoding and decoding: %s", (_label, operation) => {
   const [read] = operations.decodeAll(operations.encode(operation));
   expect({ ...read, meta: undefined }).toStrictEqual({ ...operation, meta: undefined });
@@ -38,7 +38,7 @@ test.each<[string, GroupOperation, unknown[]]>([
     { kind: "memberPut", group: "g", serial: 7, meta: Value.metaOf(meta), joins: 2 },
     [3, "g", 7, Uint8Array.from(meta), 2],
   ],
-  ["leave", { kind: "memberDrop", group: "g", serial: 7 }, [4, "g", 7]],
+  ["leave", { kind: "memberDrop", isShutdown: undefined, group: "g", serial: 7 }, [4, "g", 7]],
   ["exit", { kind: "exit", serial: 7, reason: { kind: "killed" } }, [2, 7, [1]]],
 ])("the wire format of a group member's %s is unchanged", (_label, operation, wire) => {
   expect(logOperation.write(operation)).toEqual(wire);

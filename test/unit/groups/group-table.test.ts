@@ -96,7 +96,9 @@ describe("joining and leaving", () => {
     join("g", [p1]);
     expect(table.planLeave("g", [p2])).toStrictEqual([]);
     expect(table.planLeave("other", [p1])).toStrictEqual([]);
-    expect(table.planLeave("g", [p2, p1])).toStrictEqual([{ kind: "memberDrop", group: "g", serial: 1 }]);
+    expect(table.planLeave("g", [p2, p1])).toStrictEqual([
+      { kind: "memberDrop", isShutdown: undefined, group: "g", serial: 1 },
+    ]);
   });
 
   test("joining a group again keeps the metadata unless new metadata is given", () => {
@@ -162,7 +164,7 @@ describe("members on other nodes", () => {
     const { table, join } = own();
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
-    table.apply(there, 2, { kind: "memberDrop", group: "g", serial: 1 });
+    table.apply(there, 2, { kind: "memberDrop", isShutdown: undefined, group: "g", serial: 1 });
     expect(table.has("g", p1)).toBe(true);
     expect(table.has("g", q1)).toBe(false);
   });
@@ -192,7 +194,9 @@ describe("members on other nodes", () => {
   test("the process group registry ignores operations on unknown members and unknown nodes", () => {
     const { table } = own();
     table.watched = true;
-    expect(table.apply(there, 1, { kind: "memberDrop", group: "g", serial: 1 })).toStrictEqual([]);
+    expect(
+      table.apply(there, 1, { kind: "memberDrop", isShutdown: undefined, group: "g", serial: 1 }),
+    ).toStrictEqual([]);
     expect(table.apply(there, 2, { kind: "exit", serial: 1, reason: { kind: "normal" } })).toStrictEqual([]);
     expect(table.purge(there)).toStrictEqual([]);
     expect(table.reset(there, [])).toStrictEqual([]);
@@ -295,7 +299,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("two nodes, group members per node: %i", 
     leave("g", serials.map((serial) => makePid(here, serial)).reverse());
     expect(table.nodesOf("g")).toStrictEqual(new Map([[there, size]]));
     for (const serial of serials)
-      table.apply(there, size + serial, { kind: "memberDrop", group: "g", serial });
+      table.apply(there, size + serial, { kind: "memberDrop", isShutdown: undefined, group: "g", serial });
     expect(table.counters).toStrictEqual({ groups: 0, members: 0 });
   });
 });
@@ -313,7 +317,7 @@ describe("group events", () => {
       put("g", 1, "a", 2),
       put("g", 1, "b", 2),
       put("g", 1, "b", 2),
-      { kind: "memberDrop", group: "g", serial: 1 },
+      { kind: "memberDrop", isShutdown: undefined, group: "g", serial: 1 },
     ]);
     const member = { pid: q1, node: there };
     expect(events).toStrictEqual([

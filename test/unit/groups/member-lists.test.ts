@@ -24,7 +24,7 @@ function setUp(perNode: number) {
       joins: 1,
     });
   const drop = (node: NodeId, serial: number) =>
-    table.apply(node, ++sequence, { kind: "memberDrop", group: "g", serial });
+    table.apply(node, ++sequence, { kind: "memberDrop", isShutdown: undefined, group: "g", serial });
   for (let serial = 1; serial <= perNode; serial += 1) for (const node of [here, there]) put(node, serial);
   return { table, put, drop };
 }

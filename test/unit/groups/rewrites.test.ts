@@ -44,7 +44,8 @@ test("a group member's join count and metadata change independently of each othe
 
 test("each group and member counts against the memory limit with its documented size", () => {
   const { apply, budget } = setUp();
-  const drop = (serial: number) => ({ kind: "memberDrop", group: "four", serial }) as const;
+  const drop = (serial: number) =>
+    ({ kind: "memberDrop", isShutdown: undefined, group: "four", serial }) as const;
   const steps = [put("four", 1), put("four", 2, "m"), put("four", 3, "m"), drop(2), drop(3), drop(1)];
   const changes = steps.map((operation) => {
     const before = budget.used;
@@ -62,7 +63,7 @@ test.each(SIZES)("a group of %i keeps its join order when members are updated or
     for (const each of upTo(size)) apply(put("g", each));
     apply(put("g", serial, "updated"));
     expect(order()).toEqual(upTo(size));
-    apply({ kind: "memberDrop", group: "g", serial });
+    apply({ kind: "memberDrop", isShutdown: undefined, group: "g", serial });
     apply(put("g", 99));
     expect(order()).toEqual([...upTo(size).filter((each) => each !== serial), 99]);
     expect([table.count("g"), table.count("g", here), table.count("g", there)]).toEqual([size, size, 0]);
@@ -86,7 +87,7 @@ test("a replaced or removed member of a large group keeps no reference to other 
   for (const serial of upTo(12)) apply(put("g", serial));
   const entries = [2, 5].map((serial) => table.entryOf(here, "g", serial));
   apply(put("g", 2, "updated"));
-  apply({ kind: "memberDrop", group: "g", serial: 5 });
+  apply({ kind: "memberDrop", isShutdown: undefined, group: "g", serial: 5 });
   for (const entry of entries) expect(entry).toMatchObject({ previous: undefined, next: undefined });
 });
 
@@ -96,7 +97,7 @@ test("the checksum of a node's groups stays correct after a metadata update and 
   const before = table.digestOf(here);
   apply(put("g", 2, "updated"));
   expect(table.digestOf(here)).not.toBe(before);
-  apply({ kind: "memberDrop", group: "g", serial: 3 });
+  apply({ kind: "memberDrop", isShutdown: undefined, group: "g", serial: 3 });
   const replica = new GroupTable(there);
   replica.reset(here, table.entriesOf(here));
   expect(replica.digestOf(here)).toBe(table.digestOf(here));
@@ -108,7 +109,7 @@ test("the list of local members is rebuilt only for local changes", () => {
   const [member] = table.localMembers("g");
   apply(put("g", 1), there);
   expect(table.localMembers("g")[0]).toBe(member);
-  apply({ kind: "memberDrop", group: "g", serial: 1 });
+  apply({ kind: "memberDrop", isShutdown: undefined, group: "g", serial: 1 });
   expect([table.localMembers("g"), table.members("g").length]).toEqual([[], 1]);
 });
 
@@ -125,7 +126,7 @@ test("the running totals of group members and their memory match a recount", () 
   const { apply, budget, table } = setUp();
   for (const serial of upTo(10)) apply(put("g", serial, "shared"));
   apply(put("h", 1), there);
-  apply({ kind: "memberDrop", group: "g", serial: 4 });
+  apply({ kind: "memberDrop", isShutdown: undefined, group: "g", serial: 4 });
   for (const group of ["g", "h"]) table.members(group);
   table.localMembers("g");
   const counted: Record<string, number> = {};

@@ -101,15 +101,6 @@ describe.each(Object.entries(FAULTS))("if %s for 300 ms", (_, begin) => {
   );
 });
 
-test("flushed() stops waiting for a node that hangs", () =>
-  run(async (sim, [a, b]) => {
-    const { pid } = b.spawn(() => undefined);
-    sim.pause(b);
-    a.send(pid, 1);
-    await a.flushed();
-    expect(a.nodes().map(({ id }) => id)).toContain(b.id);
-  }));
-
 test("acknowledgements of broadcasts cost no frames", () =>
   run(async (sim, [a, b, c]) => {
     for (const node of [b, c])

@@ -16,17 +16,17 @@ test.each([
           "pool",
           node.spawn((key) => void unhandled.delete(key)),
         );
+      await sim.settle();
       if (isBusy)
         first.send(
           first.spawn(() => sim.sleep(1_000)),
           "slow",
         );
-      await sim.settle();
       const drained = sim.sleep(20).then(() => first.drain({ deadlineMs: 300 }));
-      for (let key = 0; key < 400; key += 1) {
+      for (let key = 0; key < 800; key += 1) {
         unhandled.add(key);
         producer.send(producer.groups.pick("pool", { hash: `${key}` })?.pid as Pid, key);
-        await sim.sleep(1);
+        if (key % 2 === 0) await sim.sleep(1);
       }
       await drained;
       await sim.sleep(1_000);

@@ -67,10 +67,10 @@ test("a drain leaves its sends with a host that stalls for a few seconds", () =>
     await sim.eventually(() => handled === 11, { withinMs: 5_000 });
   }));
 
-test("a drain does not wait for a silent bus once its peers are suspect", () =>
+test("a drain does not wait for a silent bus once its peers are suspect and lack no send", () =>
   onTwoNodes(async (sim, a, b) => {
     sim.disconnect(a, { noticeAfterMs: 60_000 });
-    a.send(b.spawn().pid, "work");
+    a.call(b.spawn().pid, "work").catch(() => {});
     expect(await virtualMsOf(sim, a.drain())).toBeLessThan(5_000);
   }));
 

@@ -18,6 +18,8 @@ export const CLIENT_SOURCES = Symbol.for("rollcall.clientSources");
 export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 /** A method of a node: see `leaseProblemOf`. */
 export const LEASE_PROBLEM = Symbol.for("rollcall.leaseProblem");
+/** A method of a lock: see `fencesOf`. */
+export const FENCES = Symbol.for("rollcall.fences");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
 /** A method of a node: see `waitForOutbox`. */
@@ -193,6 +195,19 @@ export function startingServicesOf(node: object): readonly string[] {
 /** Says why the node's lease servers have not worked yet: it has reached no majority of them, or its peers use other ones. */
 export function leaseProblemOf(node: object): string | undefined {
   return (node as { [LEASE_PROBLEM]?: () => string | undefined })[LEASE_PROBLEM]?.();
+}
+
+/** A strict name with its holder's token. Only the tokens of one namespace, scope and name are ordered. */
+export interface Fence {
+  readonly namespace: string;
+  readonly scope: string;
+  readonly name: string;
+  readonly token: bigint;
+}
+
+/** Returns each strict name that a lock was granted, or undefined if the value is no lock. */
+export function fencesOf(lock: unknown): readonly Fence[] | undefined {
+  return (lock as { [FENCES]?: () => readonly Fence[] } | null | undefined)?.[FENCES]?.();
 }
 
 /** The objects that one user has caused to run. */

@@ -25,5 +25,5 @@ export function runWaiting<A, T = A>(
     return begin(toWaitOptions(method, checkOptions(options, method), defaultMs, subject));
   };
   // A stack would be the largest single cost of a lock, whose errors name it, and whose callers nearly always await it.
-  return core.failures.follow(options, checkAndBegin, finish, method !== "withLock");
+  return core.failures.follow(options, checkAndBegin, finish, method !== "withLock" && method !== "lock");
 }

@@ -22,6 +22,7 @@ export function jetstreamLeases(options: JetstreamLeasesOptions = {}): LeaseStor
     kind: "jetstream",
     servers: [`JetStream ${settings.bucket}`],
     settings: settings.lease,
+    namespace: options.bucket,
     inNamespace: options.bucket === undefined ? inNamespace : undefined,
     open: (node) => new JetstreamLink(settings, node),
   };

@@ -53,6 +53,7 @@ export function redisLeases(
     kind: "redis",
     servers: settings.addresses.map(({ text }) => text),
     settings: settings.lease,
+    namespace: options.namespace,
     inNamespace: options.namespace === undefined ? inNamespace : undefined,
     open: (node) => new RedisLinks(settings, node),
   };

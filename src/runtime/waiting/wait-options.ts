@@ -11,17 +11,16 @@ export function toWaitOptions(
   defaultMs: number,
   subject?: string,
 ): WaitOptions {
-  const given = options?.timeoutMs ?? defaultMs;
-  const isEndless = given === Number.POSITIVE_INFINITY;
-  const timeoutMs = isEndless ? FOREVER_MS : given;
-  if (!isEndless && !(typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= MAX_TIMER_MS)) {
-    throw new InvalidArgumentError(
-      "timeoutMs",
-      timeoutMs,
-      `a number of milliseconds above 0 and up to ${MAX_TIMER_MS}, or Infinity`,
-    );
-  }
+  const timeoutMs = checkTimeLimit("timeoutMs", options?.timeoutMs ?? defaultMs);
   return { operation, subject, timeoutMs, signal: checkSignal(options?.signal) };
+}
+
+/** Returns the limit, or `FOREVER_MS` for Infinity. @throws InvalidArgumentError */
+export function checkTimeLimit(path: string, given: unknown): number {
+  if (given === Number.POSITIVE_INFINITY) return FOREVER_MS;
+  if (typeof given === "number" && given > 0 && given <= MAX_TIMER_MS) return given;
+  const expected = `a number of milliseconds above 0 and up to ${MAX_TIMER_MS}, or Infinity`;
+  throw new InvalidArgumentError(path, given, expected);
 }
 
 export function checkSignal(signal: unknown): AbortSignal | undefined {

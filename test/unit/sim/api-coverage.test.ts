@@ -34,7 +34,7 @@ const COVERAGE = {
     names: "of",
     groups: "of",
     pubsub: "matching messages",
-    strictNames: "list lookup of register watch whereis withLock",
+    strictNames: "list lock lookup of register watch whereis withLock",
   },
 };
 

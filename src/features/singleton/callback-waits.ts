@@ -80,10 +80,10 @@ export async function awaitCallback<R>(
 export async function abandonAfterFailure(
   { core, log, member, name, settings }: CallbackOwner,
   started: Promise<void>,
-  run: Pick<SingletonRun<unknown>, "failure" | "signal">,
+  { failCalled }: Pick<SingletonRun<unknown>, "failCalled">,
 ): Promise<void> {
-  await untilAborted(run.signal, started);
-  if (run.failure === undefined) return started;
+  await untilAborted(failCalled, started);
+  if (!failCalled.aborted) return started;
   const waitEnded = new AbortController();
   const endOfWait = untilAborted(member.signal, untilAborted(waitEnded.signal, started));
   const graceMs = Math.max(HANDLER_GRACE_MS, core.limits.singletonMs);
@@ -94,6 +94,6 @@ export async function abandonAfterFailure(
   // Otherwise each abandoned `start` would leave a listener on the member's signal.
   waitEnded.abort();
   log.warn({ singleton: name }, abandons ? ABANDONED_WARNING : BLOCKED_WARNING);
-  if (abandons) throw run.failure.error;
+  if (abandons) throw failCalled.reason;
   return started;
 }

@@ -165,6 +165,26 @@ describe.each(["singleton", "singletons"])("with node.%s", (method) => {
       expect(handed).toEqual([undefined, "first", "first"]);
     }));
 
+  test("abandonStartMs also applies to a fail() that follows the abort", () =>
+    run(
+      async (sim, [a, b]) => {
+        const options = { strict: true, abandonStartMs: 500 };
+        let starts = 0;
+        // The abort closes a connection, whose listener calls `fail`, and for which `start` still waits.
+        const start: Start = ({ fail, signal }) => {
+          starts += 1;
+          return starts > 1 ? undefined : new Promise(() => signal.addEventListener("abort", fail));
+        };
+        const first = open(a, start, options);
+        await sim.eventually(() => starts === 1);
+        open(b, start, options);
+        void first.leave();
+        await sim.sleep(15_000);
+        expect(starts).toBe(2);
+      },
+      { nodes: 2 },
+    ));
+
   describe.each<[string, Start]>([
     ["throws", refuse],
     ["calls fail()", ({ fail }) => fail("expired")],

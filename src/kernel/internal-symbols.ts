@@ -273,3 +273,6 @@ export function filterOf(options: object): MessageFilter | undefined {
 /** The groups of a singleton's candidates, and of the hosts of a family of singletons. */
 export const SINGLETON_GROUP_PREFIX = "singleton:";
 export const FAMILY_GROUP_PREFIX = "singletons:";
+
+/** The group of a schedule's nodes, and the strict name of its holder, are this prefix and its name. */
+export const SCHEDULE_PREFIX = "rollcall.schedule:";

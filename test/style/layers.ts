@@ -28,6 +28,7 @@ export const LAYERS: ReadonlyMap<string, number> = new Map([
   ["features/methods", 9],
   ["features/objects", 9],
   ["features/pubsub", 9],
+  ["features/schedule", 9],
   ["features/services", 9],
   ["features/streams", 9],
   ["features/singleton", 9],
@@ -58,6 +59,11 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
     from: "features/services",
     to: "features/methods",
     reason: "definitions, handles and metrics are shared with objects",
+  },
+  {
+    from: "features/schedule",
+    to: "features/objects",
+    reason: "A schedule keeps its record in a store of objects.",
   },
   {
     from: "features/streams",

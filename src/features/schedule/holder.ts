@@ -2,7 +2,7 @@ import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { quote } from "../../kernel/errors/quote.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { BackoffRange } from "../../kernel/random.ts";
-import { countdown, monotonicNow, pause } from "../../kernel/time/clock.ts";
+import { countdown, monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { NodeCore } from "../../node/core.ts";
 import type { Lease } from "../../node/strict/types.ts";
@@ -31,6 +31,8 @@ const BAD_WHEN = "The nextRun of a schedule has failed, so its job does not run.
 const AHEAD =
   "A schedule has already handled a time that is in this node's future, and runs no tick before then. Check the clocks of all nodes. To start afresh, rename the schedule.";
 
+type Outcome = "done" | "failed" | "interrupted";
+
 /** The parts of a schedule that outlast a lease. */
 export interface Job {
   readonly core: NodeCore;
@@ -53,6 +55,8 @@ export const wallNow = ({ clock }: NodeCore): number => Math.floor(clock.now().w
 
 /** Runs the ticks of a schedule for as long as one lease lasts. */
 export class Holder {
+  /** True once the store has accepted a save. */
+  hasSaved = false;
   readonly #job: Job;
   readonly #lease: Lease;
   /** Aborts when the lease is lost, or this node leaves. */
@@ -74,9 +78,6 @@ export class Holder {
     this.#job = job;
     this.#lease = lease;
   }
-
-  /** True once the store has accepted a save. */
-  hasSaved = false;
 
   /**
    * Resolves when the lease is lost or this node leaves, but never while the job runs.
@@ -169,17 +170,24 @@ export class Holder {
       this.#advance(before);
       throw error;
     }
-    if (!this.#lease.isHeld() || this.#ending.signal.aborted) return this.#advance(before);
-    this.#advance(begun);
-    this.#unsaved = undefined;
-    const outcome = await this.#callJob(dueMs);
+    let running = undefined as Promise<Outcome> | undefined;
+    // Jobs with the same tick must not block the event loop together. A node that has stopped runs no queue.
+    const turn = core.runQueue.runOrWait(() => {
+      if (!this.#lease.isHeld() || this.#ending.signal.aborted) return;
+      this.#advance(begun);
+      this.#unsaved = undefined;
+      running = this.#callJob(dueMs);
+    });
+    await untilAborted(this.#ending.signal, Promise.resolve(turn));
+    if (running === undefined) return this.#advance(before);
+    const outcome = await running;
     if (outcome === "interrupted") return;
     if (outcome === "failed")
       this.#retryAtMs = monotonicNow(core.clock) + backoffMs(RUN_RETRY_MS, this.#failures.run++);
     this.#advance(endRun(begun, outcome));
   }
 
-  async #callJob(dueMs: number): Promise<"done" | "failed" | "interrupted"> {
+  async #callJob(dueMs: number): Promise<Outcome> {
     const { core, log, name, run, stopping } = this.#job;
     const controller = new AbortController();
     const { signal } = controller;

@@ -4,6 +4,7 @@ import { BusClosedError } from "../../kernel/errors/errors.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
 import { SCHEDULE_PREFIX } from "../../kernel/internal-symbols.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
+import { nextMicrotask } from "../../kernel/time/clock.ts";
 import { looseFields } from "../../kernel/validation/unknown-fields.ts";
 import type { LocalProcess } from "../../runtime/processes/process.ts";
 import type { EventStreams } from "../../runtime/watches/event-streams.ts";
@@ -40,6 +41,7 @@ export class ScheduleGroup {
   readonly #context: GroupContext;
   readonly #group: string;
   readonly #process: LocalProcess;
+  #published: MemberStatus = {};
 
   /** The membership ends with the process. @throws LimitExceededError */
   constructor(context: GroupContext, name: string, process: LocalProcess) {
@@ -51,7 +53,11 @@ export class ScheduleGroup {
     node.groups.join(group, process, { meta: {} });
     for (const member of node.groups.sharedMembers(group)) this.#hear(member);
     const push = (event: GroupEvent): void => {
-      if ("member" in event) this.#hear(event.member);
+      if (!("member" in event)) return;
+      this.#hear(event.member);
+      // The record must outlast its writer in the group. Events come during a step of the state machine, which cannot write.
+      if (event.kind === "left" && this.record !== this.#published.record)
+        nextMicrotask(() => this.publish(this.#published.token));
     };
     const watcher = groupEvents.add(group, () => ({ push, end() {} }));
     process.onEnd(() => groupEvents.remove(watcher, group));
@@ -60,10 +66,11 @@ export class ScheduleGroup {
   /** Never throws. @param token undefined if this node does not hold the lease */
   publish(token: number | undefined, record = this.record): void {
     this.record = newerOf(record, this.record);
+    this.#published = { token, record: this.record };
     if (this.#process.signal.aborted) return;
     const { log, node } = this.#context;
     try {
-      node.groups.update(this.#group, this.#process, (): MemberStatus => ({ token, record }));
+      node.groups.update(this.#group, this.#process, () => this.#published);
     } catch (error) {
       if (!(error instanceof BusClosedError))
         log.warn({ group: this.#group, error }, "Cannot tell other nodes the status of a schedule.");

@@ -23,6 +23,8 @@ import { nodeName } from "../text/safe-text.js";
  *   failures: { node: string, reason: string }[] }} Singleton
  * @typedef {{ name: string, strict: boolean, jobs: number, nodes: { node: string, running: number }[], failingCount: number,
  *   failing: { key: string, node: string, reason: string }[] }} Family
+ * @typedef {{ name: string, holder: string | null, standingBy: string[], nextDueAtMs: number | null,
+ *   lastRun: { dueAtMs: number, startedAtMs: number, status: "running" | "failed" | "done" } | null }} Schedule
  * @typedef {{ name: string, clients: number, messages: Counter }} Room
  * @typedef {Places & { kind: "channels" | "socket.io", clients: number, messages: Counter, errors: Counter, roomCount: number,
  *   partial: boolean, partialMessages: boolean, rooms: Room[] | null }} Clients
@@ -201,6 +203,29 @@ export function describeSingleton({ failures, name, running, standingBy, strict 
     ...asSentence(reason),
   ]);
   return { key: `singleton ${name}`, name, strict, summary, faults, figures: [] };
+}
+
+/**
+ * @param {Schedule} schedule
+ * @returns {Row}
+ */
+export function describeSchedule({ holder, lastRun, name, nextDueAtMs, standingBy }) {
+  /** @type {Part[]} */
+  const summary = holder === null ? ["runs nowhere"] : ["runs on ", userText(nodeName(holder))];
+  const isRunning = lastRun?.status === "running" && holder !== null;
+  if (lastRun !== null)
+    summary.push(` · ${isRunning ? "running since" : "last ran"} ${formatTime(lastRun.startedAtMs)}`);
+  if (nextDueAtMs !== null) summary.push(` · next due ${formatTime(nextDueAtMs)}`);
+  if (standingBy.length > 0) summary.push(" · standing by: ", ...formatList(standingBy.map(nodeName)));
+  const faults = [];
+  if (lastRun?.status === "failed") faults.push("The last run failed. The log of its node has the error.");
+  if (lastRun?.status === "running" && !isRunning) faults.push("The last run was interrupted.");
+  return { key: `schedule ${name}`, name, summary, faults, figures: [] };
+}
+
+/** @param {number} ms since 1970 */
+function formatTime(ms) {
+  return new Date(ms).toLocaleString("en", { dateStyle: "medium", timeStyle: "long", hourCycle: "h23" });
 }
 
 /**

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { describeSchedule } from "../../../../src/addons/http/page/model/application-rows.js";
+import { toPlainText } from "../../../../src/addons/http/page/text/format.js";
 import { schedulesOf } from "../../../../src/api/schedule-overview.ts";
 import { DEFAULT_LOCATION, OWNER } from "../../../../src/features/objects/stores/owner.ts";
 import {
@@ -89,6 +91,9 @@ test("each tick runs once, and every node knows the last and the next", () =>
       expect([lastRun?.dueAt, lastRun?.status, Number(nextDueAt)]).toEqual([dueAt, "done", nextDueAtMs]);
     const lastRun = { dueAtMs: Number(dueAt), status: "done" };
     expect(schedulesOf(first)).toMatchObject([{ name: "job", holder: node.id, lastRun, nextDueAtMs }]);
+    expect(schedulesOf(first).map((view) => toPlainText(describeSchedule(view).summary))).toEqual([
+      expect.stringMatching(/^runs on .+ · last ran .+ · next due .+ · standing by: /),
+    ]);
     expect(jobs.warnings).toEqual([]);
     sim.kill(node);
     await sim.eventually(() => schedulesOf(joiner)[0]?.holder !== node.id);
@@ -267,10 +272,11 @@ test("a changed when applies, although the former one had a distant tick", () =>
     const yearly = jobs.open(node, { everyMs: 365 * 86_400_000 });
     await sim.sleep(2 * PERIOD_MS + 1_000);
     const changedMs = Date.now();
-    node.schedule("job", WHEN, () => {}, { store: sim.objects, replace: true }).close();
-    jobs.open(node);
+    const { dueAt } = await new Promise<ScheduleTick>((run) =>
+      node.schedule("job", WHEN, run, { store: sim.objects, replace: true }),
+    );
+    expect(Number(dueAt)).toBe((Math.floor(changedMs / PERIOD_MS) + 1) * PERIOD_MS);
     expect(yearly.nextDueAt).toBeUndefined();
-    expect(Number((await jobs.run(1)).dueAt)).toBeGreaterThan(changedMs);
   }));
 
 test.each<[string, (after: Date) => Date]>([

@@ -20,6 +20,8 @@ export const STARTING_SERVICES = Symbol.for("rollcall.startingServices");
 export const LEASE_PROBLEM = Symbol.for("rollcall.leaseProblem");
 /** A method of a lock: see `fencesOf`. */
 export const FENCES = Symbol.for("rollcall.fences");
+/** A property of the argument of a job that runs under a lease: see `leaseOf`. */
+export const LEASE = Symbol.for("rollcall.lease");
 /** A method of a node: see `isOffBus`. */
 export const OFF_BUS = Symbol.for("rollcall.offBus");
 /** A method of a node: see `waitForOutbox`. */
@@ -208,6 +210,11 @@ export interface Fence {
 /** Returns each strict name that a lock was granted, or undefined if the value is no lock. */
 export function fencesOf(lock: unknown): readonly Fence[] | undefined {
   return (lock as { [FENCES]?: () => readonly Fence[] } | null | undefined)?.[FENCES]?.();
+}
+
+/** Returns the lease under which a job runs. It outlasts the job's own `signal`, so that the job can save its work as it stops. */
+export function leaseOf(argument: unknown): unknown {
+  return (argument as { [LEASE]?: unknown } | null | undefined)?.[LEASE];
 }
 
 /** The objects that one user has caused to run. */

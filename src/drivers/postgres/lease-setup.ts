@@ -2,7 +2,7 @@ import { messageOf } from "../../kernel/errors/errors.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import { createLeaseServer } from "./lease-sql/install.ts";
 import { booleanOf, rowsOf, textOf } from "./rows.ts";
-import { literal, OWN_SCHEMA, PLACED_BY_DEFAULT, type Table, tablesNamed } from "./schemas.ts";
+import { candidatesOf, literal, OWN_SCHEMA, PLACED_BY_DEFAULT, type Table } from "./schemas.ts";
 
 /** Where a lease server's tables are. */
 export interface LeaseTables {
@@ -13,14 +13,6 @@ export interface LeaseTables {
 
 /** Creating and upgrading the tables may have to wait for other nodes that try the same. */
 const INSTALL_MS = 30_000;
-
-/** Returns a query for the tables that `table` may mean, with the columns of `tablesNamed`. */
-function candidatesOf({ name, schema }: Table): string {
-  if (schema === undefined) return tablesNamed(literal(name));
-  return `SELECT class.oid, nspname::text AS schema, true AS is_usable
-FROM pg_class AS class JOIN pg_namespace ON pg_namespace.oid = relnamespace
-WHERE nspname = ${literal(schema)} AND relname = ${literal(name)}`;
-}
 
 /** Returns a query for the best of the lease servers that `table` may mean. It yields no row if there is none. */
 export function findLeaseServer(table: Table): string {

@@ -153,7 +153,7 @@ function ignoreErrors(pool: Pool): Cancel {
 }
 
 /** Returns the base class of a `Pool`, because a subclass may take other arguments. Undefined for anything else. */
-function poolClassOf(pool: unknown): unknown {
+export function poolClassOf(pool: unknown): unknown {
   if (!isRecord(pool) || !("newClient" in pool)) return undefined;
   return poolClassOf(Object.getPrototypeOf(pool)) ?? pool.constructor;
 }

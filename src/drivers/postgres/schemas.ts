@@ -72,6 +72,14 @@ WHERE is_visible OR is_on_path OR is_home OR is_granted
 ORDER BY is_visible DESC, is_on_path DESC, is_shared DESC, schema`;
 }
 
+/** Returns a query for the tables that `table` may mean, with the columns of `tablesNamed`. */
+export function candidatesOf({ name, schema }: Table): string {
+  if (schema === undefined) return tablesNamed(literal(name));
+  return `SELECT class.oid, nspname::text AS schema, true AS is_usable
+FROM pg_class AS class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+WHERE nspname = ${literal(schema)} AND relname = ${literal(name)}`;
+}
+
 export function quoted({ name, schema }: Table): string {
   return schema === undefined ? identifier(name) : `${identifier(schema)}.${identifier(name)}`;
 }

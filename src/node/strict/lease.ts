@@ -1,4 +1,5 @@
 import type { Pid } from "../../kernel/ids.ts";
+import { FENCES, type Fence } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { abortInEmptyContext } from "../../kernel/user-code.ts";
 import type { Grant } from "./agreement.ts";
@@ -9,6 +10,7 @@ import type { Lease } from "./types.ts";
 /** The operations that a lease needs from its node. */
 export interface LeaseHost {
   readonly driver: LeaseDriver;
+  readonly namespace: string;
   release(lease: HeldLease): Promise<void>;
 }
 
@@ -42,6 +44,10 @@ export class HeldLease {
     this.token = BigInt(grant.token);
     this.onLost = request.onLost;
     this.duringDrain = request.duringDrain;
+  }
+
+  get fence(): Fence {
+    return { namespace: this.#host.namespace, scope: this.scope, name: this.name, token: this.token };
   }
 
   get signal(): AbortSignal {
@@ -119,6 +125,10 @@ export class LeaseHandle implements Lease {
 
   release(): Promise<void> {
     return this.#lease.release();
+  }
+
+  [FENCES](): Fence[] {
+    return [this.#lease.fence];
   }
 
   [Symbol.asyncDispose](): Promise<void> {

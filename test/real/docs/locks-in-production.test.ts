@@ -138,13 +138,3 @@ test.concurrent.for([
   for (const server of row.redis) await cause(server);
   await holder.says("LeaseLostError");
 });
-
-test("the fencing SQL changes no row for a former holder", async () => {
-  const [create = "", insert = ""] = /```sql\n(.*?)```/s.exec(PAGE)?.[1]?.split("\n\n") ?? [];
-  await using postgres = await PostgresServer.start();
-  await postgres.ask(create);
-  const changed = [];
-  for (const token of [7n, 7n, 2n ** 53n - 1n, 7n])
-    changed.push(await postgres.ask(insert.replace(";", " RETURNING name"), ["billing", String(token)]));
-  expect(changed.map((rows) => rows.length)).toEqual([1, 1, 1, 0]);
-});

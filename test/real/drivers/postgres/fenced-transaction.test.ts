@@ -1,11 +1,13 @@
 import { once } from "node:events";
 import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
 import { afterAll, beforeAll, describe, expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
-import { type ClusterNode, embeddedBus, LeaseLostError, startNode } from "../../../../src/index.ts";
+import { type ClusterNode, LeaseLostError, startNode } from "../../../../src/index.ts";
+import { SeededRandom } from "../../../../src/kernel/random.ts";
+import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { type FencingLock, fencedTransaction, fencedTransactionSql } from "../../../../src/postgres.ts";
+import { MemoryNetwork } from "../../../../src/testing/memory-bus.ts";
 import { memoryLeases } from "../../../../src/testing.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { PgBouncer } from "../../../support/servers/pgbouncer.ts";
 import { PostgresServer } from "../../../support/servers/postgres-server.ts";
@@ -37,7 +39,7 @@ function newPool(options: PoolConfig = {}): Pool {
 
 /** Each node has lease servers of its own. So a former holder still believes in its lock, and only the database can stop it. */
 async function newNode(cluster = "shop"): Promise<ClusterNode> {
-  const bus = embeddedBus({ port: await freePort() });
+  const bus = new MemoryNetwork({ clock: realClock, random: new SeededRandom("fence") }).bus("node");
   const node = await startNode({ cluster, bus, leases: memoryLeases(), logger });
   onTestFinished(() => node.stop());
   return node;
@@ -173,7 +175,8 @@ test("another namespace or scope has its own tokens", async () => {
   await reset();
   const [pool, first] = [newPool(), await newLock()];
   await fencedTransaction(pool, await (await newNode("blog")).strictNames.lock("a"), () => {});
-  await fencedTransaction(pool, await (await newNode()).scope("eu").strictNames.lock("a"), () => {});
+  const scope = await (await newNode()).scope("eu");
+  await fencedTransaction(pool, await scope.strictNames.lock("a"), () => {});
   expect(await fencedTransaction(pool, first, write("first"))).toBe("first");
 });
 

@@ -1,5 +1,6 @@
 import { whenAborted } from "../../kernel/abort-listeners.ts";
 import { quote } from "../../kernel/errors/quote.ts";
+import { LEASE } from "../../kernel/internal-symbols.ts";
 import type { LogLimiter } from "../../kernel/logging/log-limiter.ts";
 import type { BackoffRange } from "../../kernel/random.ts";
 import { countdown, monotonicNow, pause, untilAborted } from "../../kernel/time/clock.ts";
@@ -194,7 +195,7 @@ export class Holder {
     const cancels = [stopping, this.#lease.signal].map((each) => forwardAbort(each, controller));
     const details = { schedule: name, dueAt: new Date(dueMs).toISOString() };
     const describe = () => ({ callback: "run", subject: `schedule ${quote(name)}`, details });
-    const tick = { dueAt: new Date(dueMs), signal, token: this.#lease.token };
+    const tick = { dueAt: new Date(dueMs), signal, token: this.#lease.token, [LEASE]: this.#lease };
     try {
       await core.callbacks.run({ describe }, () => run(tick));
       // A job may return early because of its signal.

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
 import { afterAll, beforeAll, describe, expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
-import { type ClusterNode, LeaseLostError, startNode } from "../../../../src/index.ts";
+import { type ClusterNode, LeaseLostError, memoryObjects, startNode } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { realClock } from "../../../../src/kernel/time/real-clock.ts";
 import { type FencingLock, fencedTransaction, fencedTransactionSql } from "../../../../src/postgres.ts";
@@ -202,6 +202,16 @@ test("a strict singleton can write until it has stopped", async () => {
   await eventually(async () => (await notes()).length === 1);
   await node.drain();
   expect(await notes()).toEqual(["start", "stop"]);
+});
+
+test("a schedule's run can write", async () => {
+  await reset();
+  const [pool, node] = [newPool(), await newNode()];
+  let runs = 0;
+  const run = (tick: FencingLock) => fencedTransaction(pool, tick, write("tick", ++runs));
+  node.schedule("report", { everyMs: 1_000 }, run, { store: memoryObjects() });
+  await eventually(async () => (await notes()).length > 0);
+  await node.drain();
 });
 
 test("a lock that ends rolls back at once, and begins no further transaction", async () => {

@@ -199,24 +199,22 @@ async function keepCommand(terminals: Terminals, postgres: PostgresServer): Prom
 }
 
 async function billOnce(terminals: Terminals, postgres: PostgresServer): Promise<void> {
-  const readBills = () => postgres.ask("SELECT cents, token, xmin::text AS version FROM bills");
+  const readBills = () => postgres.ask("SELECT cents, xmin::text AS version FROM bills");
   await postgres.ask(terminals.block("CREATE TABLE bills"));
   await terminals.addStep("bills");
   await terminals.startBoth();
   const frozen = terminals.gateway(3001);
   const stale = terminals.reader.start("curl -X POST http://127.0.0.1:3001/bills");
-  await frozen.says("billing");
+  const sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+  await eventually(async () => (await postgres.ask(sleeping)).length > 0);
   frozen.signal("SIGSTOP");
-  const [claim] = await readBills();
   await terminals.runBlock("3002/bills");
   const bills = await readBills();
   expect(bills).toMatchObject([{ cents: 1200 }]);
-  expect(Number(bills[0]?.["token"])).toBeGreaterThan(Number(claim?.["token"]));
 
   frozen.signal("SIGCONT");
-  await frozen.says("stale token refused");
   await stale.ended();
-  expect(stale.stdout).toContain("Error");
+  expect(stale.stdout).toBe("LeaseLostError\n");
   // Any write would have changed the row's version.
   expect(await readBills()).toEqual(bills);
   await terminals.list("device:7 device:8");
@@ -228,8 +226,9 @@ async function runNightly(terminals: Terminals, postgres: PostgresServer): Promi
   await terminals.startBoth();
   await terminals.gateway(3001).says(/nightly: billed\n.*nightly: already billed/s);
   expect(terminals.gateway(3002).output).not.toContain("nightly:");
-  const [, day] = /billing oslo (\S+)/.exec(terminals.gateway(3001).stdout) ?? [];
-  expect(await postgres.ask("SELECT cents FROM bills WHERE day = $1", [day])).toEqual([{ cents: 1200 }]);
+  // Midnight may have passed since the run.
+  const recent = "SELECT cents FROM bills WHERE (now() AT TIME ZONE 'UTC')::date - day IN (1, 2)";
+  expect(await postgres.ask(recent)).toContainEqual({ cents: 1200 });
 }
 
 async function crashAndDeploy(terminals: Terminals): Promise<void> {

@@ -35,6 +35,14 @@ export interface PoolOf<Client> {
   connect(callback: never): void;
 }
 
+/** The type of the callback's client in a program without `@types/pg`. */
+export interface PlainClient {
+  query<Row = Record<string, unknown>>(
+    query: string | { readonly text: string },
+    values?: readonly unknown[],
+  ): Promise<{ rows: Row[]; rowCount: number | null }>;
+}
+
 /** A lock, a `Lease`, or the argument of a schedule's `run` or of a strict singleton's `start`. */
 export type FencingLock = { readonly signal: AbortSignal } & (
   | { readonly token: bigint | undefined }
@@ -58,7 +66,7 @@ export type FencingLock = { readonly signal: AbortSignal } & (
  * @throws Error if the connection is lost, or if a statement has failed, even if the callback caught that
  * @throws InvalidArgumentError
  */
-export async function fencedTransaction<Client, T>(
+export async function fencedTransaction<T, Client = PlainClient>(
   pool: PoolOf<Client>,
   lock: FencingLock,
   callback: (client: Client) => T,
@@ -67,7 +75,7 @@ export async function fencedTransaction<Client, T>(
   // Hide the value, which may hold a password.
   if (poolClassOf(pool) === undefined)
     throw new InvalidArgumentError("fencedTransaction.pool", "(hidden)", 'a Pool of package "pg"');
-  const holder = new Holder(lock);
+  const holder = new LockHolder(lock);
   if (typeof callback !== "function")
     throw new InvalidArgumentError("fencedTransaction.callback", callback, "a function");
   const table = checkFencedTransaction("fencedTransaction", options);
@@ -112,7 +120,7 @@ export function fencedTransactionSql(options?: FencedTransactionOptions): string
 }
 
 /** What each kind of `FencingLock` comes down to. */
-class Holder {
+class LockHolder {
   readonly fences: readonly Fence[];
   readonly signal: AbortSignal;
   readonly #first: Fence;

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "../../kernel/errors/errors.ts";
 import { FENCES, type Fence } from "../../kernel/internal-symbols.ts";
-import { PERMIT_MARK } from "./key.ts";
+import { permitOf } from "../../kernel/permit-names.ts";
 import type { LockRequest } from "./lock-request.ts";
 import type { MultiLock, Releasable } from "./types.ts";
 
@@ -41,7 +41,7 @@ export class HeldLock implements MultiLock {
     this.#place = place;
     if (typeof name === "string") {
       this.token = this.tokenOf(name);
-      this.permit = Number(request.leases.get(name)?.name.split(PERMIT_MARK)[1] ?? 0);
+      this.permit = permitOf(request.leases.get(name)?.name ?? name);
     }
     Object.defineProperty(this, "signal", HeldLock.#SIGNAL);
   }

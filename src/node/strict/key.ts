@@ -1,6 +1,3 @@
-/** Separates the name of a lock from the number of one of its permits, except for permit 0. */
-export const PERMIT_MARK = "#rollcall.permit:";
-
 /** A strict name, and the scope that it is in. */
 export interface ScopedName {
   readonly scope: string;

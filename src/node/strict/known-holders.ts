@@ -6,6 +6,7 @@ import type { StrictHolder, StrictNameEvent } from "./types.ts";
 
 interface CachedHolder {
   readonly holder: StrictHolder;
+  /** When it was last seen, or for a name held on this node, when it was granted. */
   readonly atMs: number;
 }
 
@@ -49,6 +50,7 @@ export class KnownHolders {
   record(key: string, holder: StrictHolder, atMs: number, isHeldHere = false): void {
     const before = this.get(key);
     if (before !== undefined && before.holder.token > holder.token) return;
+    if (isHeldHere && before?.holder.token === holder.token && this.#heldHere.has(key)) return;
     this.#remove(key);
     (isHeldHere ? this.#heldHere : this.#hints).set(key, { holder, atMs });
     if (before?.holder.token === holder.token) return;

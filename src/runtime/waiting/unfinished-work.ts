@@ -34,6 +34,10 @@ export class UnfinishedWork {
     this.#all.delete(work);
   }
 
+  all(): Iterable<Work> {
+    return this.#all;
+  }
+
   /** @param asker leaves out the work that is `notFor` that feature */
   isRunning(asker?: Provider): boolean {
     const found = this.#found.get(asker);

@@ -8,7 +8,9 @@ import type {
   StrictHolder,
   StrictNameEvent,
 } from "../../../index.ts";
+import { lockNameOf, permitOf } from "../../../kernel/permit-names.ts";
 import { toJson } from "../../web/json.ts";
+import type { LockRow } from "../../web/lock-rows.ts";
 import type { Internals } from "../sessions/internals.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
@@ -46,15 +48,10 @@ type RowFormatter<T> = (key: string, value: T) => unknown;
 
 export type EmitToTimeline = (timelineName: TimelineEvent) => void;
 
-/** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
-function emitChange(
-  feed: TableFeed,
-  emit: EmitToTimeline,
-  { event, key, data }: TimelineEvent,
-  timelineName = event,
-): void {
+/** Emits a change to the table's feed and to the timeline. */
+function emitChange(feed: TableFeed, emit: EmitToTimeline, { event, key, data }: TimelineEvent): void {
   feed.append({ key, event, text: JSON.stringify(data) });
-  emit({ event: timelineName, key, data });
+  emit({ event, key, data });
 }
 
 class Table<T> {
@@ -250,8 +247,10 @@ export class StrictNamesTable extends Table<StrictHolder> {
       this.put(name, holder);
     } else if (known?.token === holder.token) this.byKey.delete(name);
     else return;
-    const timelineName = kind === "registered" ? "granted" : "ended";
-    emitChange(feed, emit, { event: kind, key: name, data: holderJson(name, holder) }, timelineName);
+    feed.append({ key: name, event: kind, text: JSON.stringify(holderJson(name, holder)) });
+    const [key, permit] = [lockNameOf(name), permitOf(name)];
+    const data = { ...holderJson(key, holder), ...(permit > 0 && { permit }) };
+    emit({ event: kind === "registered" ? "granted" : "ended", key, data });
   }
 
   /** Makes the table equal to `holders`, and emits the differences. */
@@ -264,6 +263,60 @@ export class StrictNamesTable extends Table<StrictHolder> {
         changes.push({ kind: "registered", name, holder });
     if (changes.length > MAX_LISTED_CHANGES) this.replace(holders, feed);
     else for (const change of changes) this.apply(change, feed, emit);
+  }
+}
+
+/** A lock, and the wall clock of this node when it was listed. */
+interface ListedLock {
+  readonly row: LockRow;
+  readonly atMs: number;
+}
+
+/** Has times instead of durations, so that a row stays true while nothing changes. */
+function lockJson(name: string, { atMs, row: { heldMs, holders, ...row } }: ListedLock) {
+  const since = (ms: number | null) => (ms === null ? null : new Date(atMs - ms).toISOString());
+  return {
+    ...row,
+    name,
+    heldSince: since(heldMs),
+    holders: holders.map(({ heldMs, isWriter, meta, node, permit, pid, token }) => {
+      return { pid, node, token: `${token}`, meta: toJson(meta), permit, isWriter, heldSince: since(heldMs) };
+    }),
+  };
+}
+
+/** Everything in a row that can change, except for the growth of its durations. */
+function stateOf({ holders, permits, summary, waiting, waitingAtLeast }: LockRow): string {
+  const leases = holders.map(({ heldMs, permit, token }) => `${permit} ${token} ${heldMs === null}`);
+  return [summary, permits?.total, waiting, waitingAtLeast, ...leases.sort()].join();
+}
+
+/** One row for each lock or other strict name, as of the last listing. */
+export class LocksTable extends Table<ListedLock> {
+  constructor() {
+    super(lockJson);
+  }
+
+  /** Makes the table equal to `rows`, and emits the differences. */
+  reconcile(rows: readonly LockRow[], atMs: number, feed: TableFeed): void {
+    const names = new Set(rows.map(({ name }) => name));
+    const removed = [...this.rows()].filter(({ key }) => !names.has(key));
+    const changed = rows.filter((row) => {
+      const known = this.byKey.get(row.name)?.value.row;
+      return known === undefined || stateOf(known) !== stateOf(row);
+    });
+    for (const { key } of removed) this.byKey.delete(key);
+    for (const row of changed) this.put(row.name, { row, atMs });
+    if (removed.length + changed.length > MAX_LISTED_CHANGES) {
+      feed.restart();
+      return;
+    }
+    for (const { key } of removed)
+      feed.append({ key, event: "removed", text: JSON.stringify({ name: key }) });
+    for (const row of changed) {
+      const text = JSON.stringify(lockJson(row.name, { row, atMs }));
+      feed.append({ key: row.name, event: "updated", text });
+    }
   }
 }
 

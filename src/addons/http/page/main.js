@@ -120,6 +120,7 @@ function draw() {
   const text = search.value.trim();
   drawNames(model, {
     text,
+    nodeMs,
     canEvict: access.canEvict,
     evict: (row) => access.confirmEvict(row, scope),
   });

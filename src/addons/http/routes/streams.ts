@@ -47,7 +47,7 @@ const watch = rawEndpoint({
   tag: "watching",
   summary: "A table and every change of it, as server-sent events",
   description:
-    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
+    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `locks` has one row for each lock or other strict name, with its `holders`, `permits`, `heldSince` (by the clock of this server) and the number of callers `waiting`. A figure that is not known is null. Its changes are `updated` and `removed`. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
   returns: "A stream",
   media: SSE,
@@ -115,7 +115,7 @@ export function addStreamRoutes(app: App, parts: ServiceParts): void {
     if (isHead(c)) return c.body(null, 200, { "content-type": SSE });
     const { kind } = c.req.valid("param");
     const { key, prefix, scope } = c.req.valid("query");
-    if (kind === "strict-names") {
+    if (kind === "strict-names" || kind === "locks") {
       // If the listing fails because the node has stopped, `feed` below reports that.
       await Promise.allSettled([parts.tableFeeds.scopes.get(scope)?.strictLister?.refresh()]);
       if (c.env.outgoing.destroyed) return RESPONSE_ALREADY_SENT;

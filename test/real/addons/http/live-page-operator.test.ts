@@ -78,6 +78,25 @@ function hasFocus(target: Locator): Promise<boolean> {
   return target.evaluate((element) => element === element.ownerDocument.activeElement);
 }
 
+test("the live page shows a lock as one row, with its holders, time and waiters", async () => {
+  const page = await open();
+  await web.strictNames.register("leader", web.spawn());
+  await says(page, "#strict-rows", /^leader web-1\S+ for [\d.]+ s \d+$/);
+  const take = (node: ClusterNode) => node.strictNames.lock("api", { permits: 3 });
+  const held = [await take(web), await take(web)];
+  await says(page, "#strict-rows", /^api 2 of 3 permits on web-1 for [\d.]+ s leader/);
+  held.push(await take(worker));
+  const waiting = [web, worker].map((node) => node.strictNames.withLock("api", () => {}, { permits: 3 }));
+  await says(page, "#strict-rows", /^api 3 of 3 permits on web-1 and web-10 for [\d.]+ s 2 waiting leader/);
+  await says(page, "#strict-count", /^2$/);
+  await Promise.all([...held.map((lock) => lock.release()), ...waiting]);
+  await using _ = await worker.strictNames.lock("api", { permits: 3, take: "all" });
+  await says(page, "#strict-rows", /^api a writer has 3 of 3 permits on web-10 for /);
+  expect(await page.content()).not.toContain("rollcall.permit");
+  await page.locator("#search").fill("rollcall.permit");
+  await says(page, "#strict-names-note", "No strict name matches.");
+});
+
 test("the live page refuses to evict a name whose holder changed after the click", async () => {
   const former = web.spawn();
   await web.names.register("leader", former);

@@ -90,7 +90,7 @@ describe("table feeds of a stopping node", () => {
         );
       watches.names.end(error);
       await settle();
-      expect(ended.sort()).toEqual(["events", "names", "strict-names"]);
+      expect(ended.sort()).toEqual(["events", "locks", "names", "strict-names"]);
       expect(watching.feed("nodes", "default")).toBeDefined();
       watches.groups.end(error);
       watches.nodes.end(error);

@@ -288,7 +288,7 @@ test("K11: a node's writers run in order, and wait with one request", () =>
     expect(order).toEqual(times(20, Number));
   }));
 
-test("a callback that hangs is reported with its lock and its permit", () => {
+test("a callback that hangs is reported with its lock", () => {
   const warnings: object[] = [];
   return run(
     async (sim, [a, b]) => {
@@ -296,7 +296,7 @@ test("a callback that hangs is reported with its lock and its permit", () => {
       await sim.sleep(60_000);
       expect(warnings).toContainEqual(expect.objectContaining({ callback: "withLock", strictName: "api" }));
       const { running } = await b.inspect();
-      expect(running.map(({ names }) => names).sort()).toEqual([["api"], ["api#rollcall.permit:1"]]);
+      expect(running.map(({ names }) => names).sort()).toEqual([["api"], ["api"]]);
     },
     { logger: { ...logger, warn: (details: object) => void warnings.push(details) } },
   );

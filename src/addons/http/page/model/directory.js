@@ -1,4 +1,4 @@
-import { formatJson, pluralize } from "../text/format.js";
+import { formatDuration, formatJson, formatList, pluralize, toPlainText } from "../text/format.js";
 import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
 import { createElement, element, isInUse, keysInUse, reconcile, setText } from "../views/dom.js";
 import { SINGLETON_PREFIX } from "./internal-names.js";
@@ -9,12 +9,14 @@ import { topMatches } from "./search.js";
  * @typedef {import("./model.js").NameRow} NameRow
  * @typedef {import("./model.js").StrictRow} StrictRow
  *
- * @typedef {{ text: string, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
+ * @typedef {NameRow | StrictRow} Row
+ * @typedef {{ text: string, nodeMs: number, canEvict: boolean, evict: (row: NameRow) => void }} DirectoryOptions
  */
 
 /** Maximum rows displayed. Users can find the others by searching. */
 const MAX_NAMES = 200;
 export const NAME_CHARS = 120;
+const HOLDER_CHARS = 50;
 const META_CHARS = 64;
 const META_OPEN_CHARS = 20_000;
 
@@ -22,12 +24,14 @@ const META_OPEN_CHARS = 20_000;
  * @param {Model} model
  * @param {DirectoryOptions} options
  */
-export function drawNames(model, { canEvict, evict, text }) {
+export function drawNames(model, { canEvict, evict, nodeMs, text }) {
   element("names").classList.toggle("evicting", canEvict);
-  for (const { id, noteId, noun, onEvict, rows } of [
+  /** @type {{ id: string, noteId: string, noun: string, rows: Row[], onEvict?: typeof evict }[]} */
+  const cards = [
     { id: "name", noteId: "names-note", noun: "name", rows: [...model.names.values()], onEvict: evict },
     { id: "strict", noteId: "strict-names-note", noun: "strict name", rows: [...model.strictRows()] },
-  ]) {
+  ];
+  for (const { id, noteId, noun, onEvict, rows } of cards) {
     const card = element(`${id}-card`);
     const isPartial = card.querySelector(".stale-note:not([hidden])") !== null;
     // A card keeps its place once it is used, so that a short-lived lock does not make the page jump.
@@ -39,7 +43,7 @@ export function drawNames(model, { canEvict, evict, text }) {
     const inUse = keysInUse(element(`${id}-rows`));
     const { count, first } = topMatches(listed, {
       text,
-      textsOf: ({ name, pid }) => [name, pid],
+      textsOf: (row) => [row.name, ...holdersOf(row).map(({ pid }) => pid)],
       isBefore: (a, b) => a.name < b.name,
       isKept: ({ name }) => inUse.has(name),
       limit: MAX_NAMES,
@@ -49,7 +53,8 @@ export function drawNames(model, { canEvict, evict, text }) {
       first,
       ({ name }) => name,
       (row) => createNameRow(row, onEvict),
-      updateNameRow,
+      (rowElement, row) =>
+        "holders" in row ? updateLockRow(rowElement, row, nodeMs) : updateNameRow(rowElement, row),
     );
     setText(element(`${id}-count`), rows.length.toLocaleString("en"));
     const showsAll = (rows.length > 0 || isPartial) && first.length === listed.length;
@@ -60,6 +65,14 @@ export function drawNames(model, { canEvict, evict, text }) {
       );
     setText(element(noteId), notes.join(" "));
   }
+}
+
+/**
+ * @param {Row} row
+ * @returns {import("./model.js").Holder[]}
+ */
+function holdersOf(row) {
+  return "holders" in row ? row.holders : [row];
 }
 
 /**
@@ -87,11 +100,11 @@ export function formatCountNote(count, shown, total, noun) {
     : pluralize(count, noun);
 }
 
-/** The data last rendered in each table row, to detect changes. @type {WeakMap<Element, NameRow>} */
+/** The data last rendered in each table row, to detect changes. @type {WeakMap<Element, Row>} */
 const renderedRows = new WeakMap();
 
 /**
- * @param {NameRow} row
+ * @param {Row} row
  * @param {((row: NameRow) => void) | undefined} evict undefined for a strict name, whose last cell shows its token
  */
 function createNameRow(row, evict) {
@@ -103,36 +116,81 @@ function createNameRow(row, evict) {
   if (evict !== undefined) {
     const button = createElement("button", "evict", "Evict");
     button.type = "button";
-    button.addEventListener("click", () => evict(renderedRows.get(rowElement) ?? row));
+    button.addEventListener("click", () =>
+      evict(/** @type {NameRow} */ (renderedRows.get(rowElement) ?? row)),
+    );
     button.setAttribute("aria-label", `Evict ${truncate(escapeInvisible(row.name), NAME_CHARS)}`);
     last.append(button);
   }
   rowElement.append(createElement("td", "name", bdi), holder, createElement("td", "meta"), last);
+  if (evict === undefined)
+    holder.after(createElement("td", "usage", createElement("div"), createElement("div")));
   return rowElement;
 }
 
 /**
  * @param {HTMLTableRowElement} rowElement
- * @param {StrictRow} row
+ * @param {NameRow} row
  */
 function updateNameRow(rowElement, row) {
-  const [, holder, meta, last] = rowElement.children;
   const previous = renderedRows.get(rowElement);
   if (previous === row) return;
+  drawHolder(rowElement, row, nodeName(row.node), row.pid.slice(row.node.length));
+  if (previous !== undefined) flash(rowElement);
+}
+
+/**
+ * @param {HTMLTableRowElement} rowElement
+ * @param {StrictRow} row
+ * @param {number} nodeMs the time on the page's server, whose clock `heldSince` is by
+ */
+function updateLockRow(rowElement, row, nodeMs) {
+  const { heldSince, holders, permits, summary, waiting, waitingAtLeast } = row;
+  const [, , usage, , token] = rowElement.children;
+  const [held, queue] = usage?.children ?? [];
+  if (held === undefined || queue === undefined || token === undefined) return;
+  const [first] = holders;
+  const age = heldSince === null ? "" : `for ${formatDuration(nodeMs - Date.parse(heldSince))}`;
+  setText(held, age);
+  const atLeast = waiting === null ? "at least " : "";
+  const waiters = `${atLeast}${waitingAtLeast.toLocaleString("en")} waiting`;
+  setText(queue, waitingAtLeast > 0 ? waiters : waiting === null ? "waiters unknown" : "");
+  const previous = renderedRows.get(rowElement);
+  if (previous === row) return;
+  // The tokens of different permits say nothing about each other.
+  setText(token, holders.length === 1 ? escapeInvisible(first?.token ?? "unknown") : "");
+  const nodes = [...new Set(holders.map(({ node }) => nodeName(node)))].sort();
+  if (first !== undefined && permits === null)
+    drawHolder(rowElement, row, nodeName(first.node), first.pid.slice(first.node.length));
+  else drawHolder(rowElement, row, `${summary} `, first ? `on ${toPlainText(formatList(nodes))}` : "");
+  if (previous !== undefined && !isJsonEqual(holdersOf(previous)[0]?.pid, first?.pid)) flash(rowElement);
+}
+
+/**
+ * @param {HTMLTableRowElement} rowElement
+ * @param {Row} row
+ * @param {string} label
+ * @param {string} detail
+ */
+function drawHolder(rowElement, row, label, detail) {
+  const previous = renderedRows.get(rowElement);
   renderedRows.set(rowElement, row);
-  if (last?.className === "token") setText(last, escapeInvisible(row.token ?? "unknown"));
-  const [node, pid] = holder?.children ?? [];
-  if (node !== undefined) setText(node, truncate(escapeInvisible(nodeName(row.node)), 40));
-  if (pid !== undefined) setText(pid, escapeInvisible(row.pid.slice(row.node.length)));
-  if (holder instanceof HTMLElement) holder.title = escapeInvisible(row.pid);
-  if (meta !== undefined && !(previous !== undefined && isJsonEqual(previous.meta, row.meta)))
-    setMeta(meta, row.meta);
-  if (previous !== undefined) {
-    rowElement.classList.remove("changed");
-    // Force a reflow without the class, so that the animation restarts.
-    void rowElement.offsetWidth;
-    rowElement.classList.add("changed");
-  }
+  const holders = holdersOf(row);
+  const [holder, meta] = rowElement.querySelectorAll(".holder, .meta");
+  const [main, small] = holder?.children ?? [];
+  if (main !== undefined) setText(main, truncate(escapeInvisible(label), HOLDER_CHARS));
+  if (small !== undefined) setText(small, escapeInvisible(detail));
+  if (holder instanceof HTMLElement) holder.title = holders.map(({ pid }) => escapeInvisible(pid)).join("\n");
+  const isSame = previous !== undefined && isJsonEqual(holdersOf(previous)[0]?.meta, holders[0]?.meta);
+  if (meta !== undefined && !isSame) setMeta(meta, holders[0]?.meta);
+}
+
+/** @param {HTMLElement} rowElement */
+function flash(rowElement) {
+  rowElement.classList.remove("changed");
+  // Force a reflow without the class, so that the animation restarts.
+  void rowElement.offsetWidth;
+  rowElement.classList.add("changed");
 }
 
 /**

@@ -18,7 +18,7 @@ import { isOneOffNode } from "./internal-names.js";
  *
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
- *   pid: string, group: string, token: string, id: string, contenders: { pid: string, node: string }[],
+ *   pid: string, group: string, token: string, permit?: number, id: string, contenders: { pid: string, node: string }[],
  *   verdict: import("../text/format.js").Verdict, wentAway?: boolean, internal?: boolean }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
@@ -232,7 +232,7 @@ export class Timeline {
         parts: [
           "Lease of ",
           userText(timelineEvent.name),
-          ` ended: token ${timelineEvent.token} of `,
+          ` ended: ${describeLease(timelineEvent)} of `,
           userText(nodeName(timelineEvent.node)),
         ],
       };
@@ -251,12 +251,13 @@ export class Timeline {
    * @param {number} atMs
    * @returns {{ tone: Tone, parts: Part[] }}
    */
-  #describeRegistration({ event, name, node, pid, table, token }, atMs) {
-    const key = `${table} ${name}`;
+  #describeRegistration(timelineEvent, atMs) {
+    const { event, name, node, permit = 0, pid, table } = timelineEvent;
+    const key = `${table} ${permit} ${name}`;
     const before = this.#ended.get(key);
     this.#ended.delete(key);
     const isStrict = event === "granted";
-    const what = isStrict ? `, token ${token}` : "";
+    const what = isStrict ? `, ${describeLease(timelineEvent)}` : "";
     if (before === undefined || atMs - before.atMs > MOVE_MS)
       return {
         tone: "good",
@@ -283,8 +284,8 @@ export class Timeline {
    * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    */
-  #recordEnd({ name, node, pid, reason, table }, atMs) {
-    const key = `${table} ${name}`;
+  #recordEnd({ name, node, permit = 0, pid, reason, table }, atMs) {
+    const key = `${table} ${permit} ${name}`;
     this.#ended.delete(key);
     this.#ended.set(key, { node, pid, atMs, reason });
     for (const oldest of this.#ended.keys()) {
@@ -292,6 +293,11 @@ export class Timeline {
       this.#ended.delete(oldest);
     }
   }
+}
+
+/** @param {TimelineEvent} timelineEvent */
+function describeLease({ permit, token }) {
+  return `${permit === undefined ? "" : `permit ${permit}, `}token ${token}`;
 }
 
 /**

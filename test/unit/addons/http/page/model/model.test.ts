@@ -57,11 +57,11 @@ describe("the live page's model", () => {
       meta: { strict: true, runs },
     });
     state("groups", [candidate("oslo", true), candidate("lima", false)]);
-    state("strict-names", [{ ...name("job", "oslo"), token: "7" }]);
-    expect([...model.strictRows()]).toMatchObject([{ name: "job", token: "7" }]);
+    state("locks", [{ name: "job", holders: [{ ...name("job", "oslo"), token: "7" }] }]);
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", holders: [{ token: "7" }] }]);
     applyEvent("groups", "left", candidate("oslo", true));
     applyEvent("groups", "updated", candidate("lima", true));
-    expect([...model.strictRows()]).toMatchObject([{ name: "job", node: nodeOf("lima") }]);
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", holders: [{ node: nodeOf("lima") }] }]);
     expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
   });
 
@@ -115,24 +115,16 @@ describe("the live page's model", () => {
     applyEvent("groups", "joined", member("g", "lima", 1));
     applyEvent("groups", "joined", member("g", "lima", 2));
     applyEvent("groups", "updated", member("g", "lima", 2));
-    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
+    applyEvent("locks", "updated", { name: "s", holders: [name("s", "lima"), name("s", "lima")] });
     expect(model.holdings(nodeOf("lima"))).toEqual({ names: 1, strict: 1, members: 2 });
     expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 0, strict: 0, members: 0 });
     applyEvent("names", "unregistered", name("a", "lima"));
     applyEvent("groups", "left", member("g", "lima", 1));
     applyEvent("groups", "left", member("g", "lima", 1));
     applyEvent("groups", "left", member("g", "lima", 2));
-    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
+    applyEvent("locks", "removed", { name: "s" });
     expect(model.holdings(nodeOf("lima"))).toEqual({ names: 0, strict: 0, members: 0 });
     expect([model.members, model.groups.size]).toEqual([0, 0]);
-  });
-
-  test("a late event about an old lease does not remove the live page's current lease", () => {
-    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
-    applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
-    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
-    expect(model.strict.get("s")?.token).toBe("2");
-    expect(model.holdings(nodeOf("lima")).strict).toBe(0);
   });
 
   test("the live page resets its timeline only when it connects to a new server instance", () => {

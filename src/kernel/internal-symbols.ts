@@ -49,6 +49,9 @@ export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
 /** The NATS bridges that have a feed join the group of this prefix, its name and its subject. */
 export const FEED_GROUP_PREFIX = "rollcall.feed:";
 
+/** While a writer waits for a lock, the nodes with waiting callers join the group of this prefix and the lock's name. */
+export const LOCK_GROUP_PREFIX = "rollcall.lock:";
+
 export const HISTORY_TYPE_PREFIX = "rollcall.history.";
 
 /** The instances of a service join the group of this prefix and its name. */

@@ -1,14 +1,18 @@
+import type { GroupEvent } from "../../groups/types.ts";
 import { InvariantError, LimitExceededError, type RollcallError } from "../../kernel/errors/errors.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import type { ResolverRef } from "../../machine/types.ts";
 import type { Resolver } from "../../resolve/types.ts";
 import { Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
+import type { EventStreams } from "../../runtime/watches/event-streams.ts";
 import { Subjects } from "../../wire/subjects.ts";
 import type { NodeCore } from "../core.ts";
 import type { ScopeStrictNames } from "../strict/scope-strict-names.ts";
 import type { Scope } from "../types.ts";
 import { ScopeGroups } from "./scope-groups.ts";
 import { ScopeNames } from "./scope-names.ts";
+
+type MakeStrictNames = (scope: string, groupEvents: EventStreams<GroupEvent>) => ScopeStrictNames;
 
 /** One scope that this node has open, or is opening. */
 class OpenScope implements Scope {
@@ -23,14 +27,13 @@ class OpenScope implements Scope {
   /** The id by which the state machine refers to this scope's resolver. */
   readonly resolver: ResolverRef;
 
-  constructor(core: NodeCore, scope: string, resolver: ResolverRef, strictNames: ScopeStrictNames) {
+  constructor(core: NodeCore, scope: string, resolver: ResolverRef, makeStrictNames: MakeStrictNames) {
     const names = core.machine.names(scope);
     const groups = core.machine.groups(scope);
     if (names === undefined || groups === undefined)
       throw new InvariantError(`the machine has opened scope ${scope}`);
     this.scope = scope;
     this.resolver = resolver;
-    this.strictNames = strictNames;
     const watched = { names: false, groups: false };
     const onInterest = (table: keyof typeof watched) => (isWatched: boolean) => {
       watched[table] = isWatched;
@@ -38,6 +41,7 @@ class OpenScope implements Scope {
     };
     this.names = new ScopeNames(core, scope, names, onInterest("names"));
     this.groups = new ScopeGroups(core, scope, groups, onInterest("groups"));
+    this.strictNames = makeStrictNames(scope, this.groups.streams);
   }
 
   close(error: RollcallError | undefined): void {
@@ -51,18 +55,14 @@ class OpenScope implements Scope {
 export class Scopes {
   readonly #core: NodeCore;
   readonly #defaultResolver: Resolver;
-  readonly #makeStrictNames: (scope: string) => ScopeStrictNames;
+  readonly #makeStrictNames: MakeStrictNames;
   readonly #open = new Map<string, OpenScope>();
   /** Hashes of all subscribed scopes, including those whose opening was abandoned. They all count against `limits.scopes`. */
   readonly #hashes = new Set<string>();
   /** Scopes whose subscription the bus has not confirmed yet. */
   readonly #unconfirmed = new Map<string, Promise<void>>();
 
-  constructor(
-    core: NodeCore,
-    defaultResolver: Resolver,
-    makeStrictNames: (scope: string) => ScopeStrictNames,
-  ) {
+  constructor(core: NodeCore, defaultResolver: Resolver, makeStrictNames: MakeStrictNames) {
     this.#core = core;
     this.#makeStrictNames = makeStrictNames;
     this.#defaultResolver = defaultResolver;
@@ -106,7 +106,7 @@ export class Scopes {
       (request) => ({ kind: "openScope", request, scope, resolver }),
       // Create the scope synchronously, because the effects that follow already refer to it.
       () => {
-        opened ??= new OpenScope(this.#core, scope, resolver, this.#makeStrictNames(scope));
+        opened ??= new OpenScope(this.#core, scope, resolver, this.#makeStrictNames);
         this.#open.set(scope, opened);
       },
     );

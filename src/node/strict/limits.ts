@@ -34,6 +34,12 @@ export const OFFER = { everyMs: 250, names: 2_048 } as const;
 /** The most permits of one lock. While all are taken, a node with waiting callers has a request in the queue of each. */
 export const MAX_PERMITS = 100;
 
+/**
+ * While a writer waits, its lock's nodes look every `recheckMs` for callers that cannot take their turn. A caller with `ifAvailable`
+ * waits `newsMs` before it gives way to a caller on another node, which may have finished while the news is still on its way.
+ */
+export const LINE = { recheckMs: 500, newsMs: 50 } as const;
+
 /** The check that a peer uses the same lease servers. */
 export const SERVER_CHECK = {
   /** How long grants wait for a peer's answer. A hung peer delays them this long, once. A slower peer that differs is found too late. */

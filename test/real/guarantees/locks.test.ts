@@ -68,6 +68,25 @@ describe.each(Object.entries(SERVERS))("withLock on %s", (_, optionsOf) => {
     expect(await cutOff).toMatchObject({ code: "LEASE_LOST" });
   });
 
+  test("K10, K11: callers of two nodes keep their order, also around a writer", async () => {
+    await using a = await start();
+    await using b = await start();
+    const order: string[] = [];
+    const ask = ({ strictNames }: typeof a, label: string, take?: "all") =>
+      strictNames.withLock("fair", () => order.push(label), { permits: 3, take });
+    const held = await b.strictNames.lock("fair", { permits: 3, take: "all" });
+    const calls = Array.from({ length: 12 }, () => ask(a, "early"));
+    await eventually(() => a.stats().leases.waiting === 3);
+    calls.push(...Array.from({ length: 12 }, () => ask(b, "late")));
+    await eventually(() => b.stats().leases.waiting === 3);
+    calls.push(ask(b, "writer", "all"));
+    await eventually(() => a.groups.count("rollcall.lock:fair") > 0);
+    calls.push(ask(a, "last"));
+    await Promise.all([held.release(), ...calls]);
+    expect(order.lastIndexOf("early")).toBeLessThan(12 + 3);
+    expect(order.slice(24)).toEqual(["writer", "last"]);
+  });
+
   test("K10, K11: callers share the permits, a writer runs alone, and each call has one span", async () => {
     const spans = new RecordedSpans();
     await using a = await startNode({ cluster: "locks", logger, telemetry: openTelemetry(), ...optionsOf() });

@@ -94,18 +94,6 @@ test("K10: a caller finds the one free permit, and gets whichever is released", 
     { seeds: 3 },
   ));
 
-test("K10: nodes take turns", () =>
-  run(async (sim, [a, b]) => {
-    const call = (node: ClusterNode) =>
-      node.strictNames.withLock("api", () => sim.sleep(100), { permits: 2 });
-    const crowd = times(200, () => call(a));
-    await sim.sleep(500);
-    const beganAtMs = sim.nowMs;
-    await call(b);
-    expect(sim.nowMs - beganAtMs).toBeLessThan(300);
-    await Promise.all(crowd);
-  }));
-
 test("K5: a timeout or abort affects only its own caller", () =>
   run(async (sim, [a, b]) => {
     const releases = await holdEach(b, 2);
@@ -274,6 +262,24 @@ test("a caller fails if its node may not queue for every permit", () =>
       expect(await codeOf(a.strictNames.withLock("api", never, { permits: 5 }))).toBe("LIMIT_EXCEEDED");
     },
     { limits: { leaseWaiters: 4 } },
+  ));
+
+test("a permit whose wait failed is used again", () =>
+  run(
+    async (sim, [a, b]) => {
+      const options = { permits: 3 };
+      // It keeps the queue of `a` in use, which would otherwise start anew with all permits.
+      await hold(a, options);
+      const releases = [await hold(b, options), await hold(b, options)];
+      await b.strictNames.register("other", b.spawn());
+      for (let count = 0; count < 3; count += 1)
+        void codeOf(a.strictNames.register("other", a.spawn(), { wait: true, timeoutMs: 1_000 }));
+      expect(await codeOf(a.strictNames.withLock("api", never, options))).toBe("LIMIT_EXCEEDED");
+      await Promise.all([sim.sleep(2_000), ...releases.map((release) => release())]);
+      await Promise.all(times(2, () => hold(a, { ...options, timeoutMs: 1_000 })));
+      expect(a.stats().leases.held).toBe(3);
+    },
+    { limits: { leaseWaiters: 3 } },
   ));
 
 test("K11: a node's writers run in order, and wait with one request", () =>

@@ -49,7 +49,7 @@ export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
 /** The NATS bridges that have a feed join the group of this prefix, its name and its subject. */
 export const FEED_GROUP_PREFIX = "rollcall.feed:";
 
-/** While a writer waits for a lock, the nodes with waiting callers join the group of this prefix and the lock's name. */
+/** Nodes whose callers wait long for permits, or beside a waiting writer, join the group of this prefix and the lock's name. */
 export const LOCK_GROUP_PREFIX = "rollcall.lock:";
 
 export const HISTORY_TYPE_PREFIX = "rollcall.history.";

@@ -37,8 +37,9 @@ export const MAX_PERMITS = 100;
 /**
  * While a writer waits, its lock's nodes look every `recheckMs` for callers that cannot take their turn. A caller with `ifAvailable`
  * waits `newsMs` before it gives way to a caller on another node, which may have finished while the news is still on its way.
+ * Without a writer, a node shows its callers only once one has waited `lateMs`, and then only that often.
  */
-export const LINE = { recheckMs: 500, newsMs: 50 } as const;
+export const LINE = { recheckMs: 500, newsMs: 50, lateMs: 1_000 } as const;
 
 /** The check that a peer uses the same lease servers. */
 export const SERVER_CHECK = {

@@ -35,7 +35,7 @@ export class LineGroup {
   readonly #port: LineGroupPort;
   readonly #group: string;
   readonly #watcher: Watcher<GroupEvent>;
-  /** Set while this node watches the group. No event tells that a node is suspect, or that this one has lost its servers. */
+  /** Set while this node watches the group. No event tells that a node is suspect, or that this one has lost its bus or servers. */
   readonly #recheck: Deadline;
   #member: { readonly process: LocalProcess; front: LineFront } | undefined;
   #isCutOff = false;
@@ -54,9 +54,11 @@ export class LineGroup {
     this.#recheck = new Deadline(core.deadlines, recheck, ALWAYS_IDLE);
   }
 
-  /** The fronts of the other nodes, without those that may have crashed. */
+  /** The fronts of the other nodes, without those that may be out of date. */
   others(): LineFront[] {
     const { core, scope } = this.#port;
+    // A node without the bus hears no news, but suspects no peer either.
+    if (!core.connection.connected) return [];
     const members = core.machine.groups(scope)?.members(this.#group) ?? [];
     return members.flatMap(({ meta, node }) =>
       node === core.self || core.machine.isSuspect(node) ? [] : (readFront(meta) ?? []),

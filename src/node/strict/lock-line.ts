@@ -1,7 +1,9 @@
 import { HashTable } from "../../kernel/collections/hash-table.ts";
 import { LimitExceededError } from "../../kernel/errors/errors.ts";
+import { ALWAYS_IDLE } from "../../kernel/time/clock.ts";
 import { microsOf } from "../../kernel/time/hybrid-logical-clock.ts";
 import { MAX_TOKEN } from "../../lease/limits.ts";
+import { Deadline } from "../../runtime/scheduling/deadlines.ts";
 import { stepOf, Wait, type WaitOptions } from "../../runtime/waiting/waits.ts";
 import type { NodeCore } from "../core.ts";
 import { NameQueuedError } from "./commands.ts";
@@ -40,10 +42,17 @@ export class LockLine {
   #lastTicket = 0;
   /** The ticket of the first caller since the last microtask. */
   #burstTicket: number | undefined;
+  /** Set while callers wait. */
+  readonly #lateCheck: Deadline;
+  /** The newest ticket when `#lateCheck` was set. */
+  #checkedTicket = 0;
+  /** The front at the last check, if a caller had waited since the check before. */
+  #lateFront: LineFront | undefined;
 
   constructor(port: LinePort) {
     this.#port = port;
     this.#group = new LineGroup(port, () => this.#advance());
+    this.#lateCheck = new Deadline(port.core.deadlines, () => this.#checkLate(), ALWAYS_IDLE);
   }
 
   /** The number of callers that wait on this node. */
@@ -67,6 +76,7 @@ export class LockLine {
     this.#lastTicket = ticket;
     this.#places.set(ticket, place);
     if (isWriter) this.#writers.set(ticket, place);
+    if (!this.#lateCheck.isSet) this.#setLateCheck();
     return place;
   }
 
@@ -96,8 +106,29 @@ export class LockLine {
 
   leave({ ticket }: Place): void {
     for (const table of [this.#places, this.#writers, this.#heldBack]) table.delete(ticket);
+    if (this.size === 0) {
+      this.#lateCheck.cancel();
+      this.#lateFront = undefined;
+      this.#port.onIdle();
+    }
     this.#advance();
-    if (this.size === 0) this.#port.onIdle();
+  }
+
+  #setLateCheck(): void {
+    this.#checkedTicket = this.#lastTicket;
+    this.#lateCheck.set(LINE.lateMs);
+  }
+
+  /**
+   * The hybrid clock does not follow a node that is far ahead, so that node's callers would starve behind lower tickets. Once they
+   * are shown, new callers on other nodes take higher ones.
+   */
+  #checkLate(): void {
+    const front = this.#front();
+    const isLate = front !== undefined && front.first <= this.#checkedTicket;
+    this.#lateFront = isLate ? { ...front, writer: undefined } : undefined;
+    this.#setLateCheck();
+    this.#advance();
   }
 
   #advance(): void {
@@ -106,9 +137,9 @@ export class LockLine {
       this.#heldBack.get(ticket)?.resolve();
       this.#heldBack.delete(ticket);
     }
-    // Among readers alone, the tickets on the lease servers keep the order.
+    // Among readers alone, the tickets on the lease servers keep the order, so a grant needs no broadcast.
     const hasWriter = this.#fronts().some(({ writer }) => writer !== undefined);
-    this.#group.show(hasWriter || this.#heldBack.size > 0 ? this.#front() : undefined);
+    this.#group.show(hasWriter || this.#heldBack.size > 0 ? this.#front() : this.#lateFront);
   }
 
   #mustWait(place: Place): boolean {

@@ -2,6 +2,7 @@ import type { Pool } from "pg";
 import { whenAborted } from "../../../kernel/abort-listeners.ts";
 import { InvalidArgumentError, LeaseLostError, messageOf } from "../../../kernel/errors/errors.ts";
 import { type Fence, fencesOf, leaseOf } from "../../../kernel/internal-symbols.ts";
+import { lockNameOf } from "../../../kernel/permit-names.ts";
 import { monotonicNow } from "../../../kernel/time/clock.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import {
@@ -145,7 +146,7 @@ class LockHolder {
   /** @throws LeaseLostError */
   checkHeld(cause?: unknown): void {
     if (this.#lock.isHeld() && !this.signal.aborted) return;
-    const error = new LeaseLostError(this.#first.name, this.#first.token);
+    const error = new LeaseLostError(lockNameOf(this.#first.name), this.#first.token);
     throw cause === undefined ? error : Object.assign(error, { cause });
   }
 }
@@ -221,7 +222,7 @@ async function begin(
   const rows = rowsOf(Array.isArray(results) ? results.at(-1) : results);
   const current = new Set(rows.map((row) => numberOf(row, "place")));
   const lost = fences.find((_, place) => !current.has(place));
-  if (lost !== undefined) throw new LeaseLostError(lost.name, lost.token);
+  if (lost !== undefined) throw new LeaseLostError(lockNameOf(lost.name), lost.token);
 }
 
 async function commit(connection: BorrowedClient): Promise<void> {

@@ -160,8 +160,12 @@ test("permits do not refuse each other, and a writer refuses them all", async ()
   for (const reader of [...readers, ...readers]) await fencedTransaction(pool, reader, () => {});
   const writer = await (await newNode()).strictNames.lock("a", { permits: 2, take: "all" });
   await fencedTransaction(pool, writer, () => {});
-  for (const reader of readers)
-    await expect(fencedTransaction(pool, reader, () => {})).rejects.toMatchObject(LOST);
+  const lost = { ...LOST, lostName: "a" };
+  for (const reader of readers) {
+    await expect(fencedTransaction(pool, reader, () => {})).rejects.toMatchObject(lost);
+    await reader.release();
+    await expect(fencedTransaction(pool, reader, () => {})).rejects.toMatchObject(lost);
+  }
 });
 
 test("a later holder of one name refuses the holder of an array", async () => {

@@ -162,6 +162,34 @@ test.each([
   }),
 );
 
+test("K11: a node without the bus does not wait for a writer that has finished", () =>
+  run(3, async (sim, [a, b, c], ask) => {
+    const calls = [ask(a, "holder", 1_000)];
+    await sim.sleep(100);
+    calls.push(ask(b, "writer"));
+    await sim.sleep(100);
+    const heldBack = ask(c, "reader", 0, { timeoutMs: 3_000 });
+    await sim.sleep(100);
+    for (const node of [a, b, c]) sim.disconnect(node);
+    await Promise.all(calls);
+    expect(await heldBack).toBe("ran");
+    expect(await ask(c, "reader", 0, { ifAvailable: true })).toBe("ran");
+  }));
+
+test("K10: a node whose wall clock is an hour ahead does not starve", () =>
+  run(2, async (sim, nodes, ask) => {
+    sim.skew(nodes[1], 3_600_000);
+    await sim.sleep(5_000);
+    const endMs = sim.nowMs + 10_000;
+    const outcomes = new Set<unknown>();
+    const loop = async (node: ClusterNode) => {
+      while (sim.nowMs < endMs) outcomes.add(await ask(node, "reader", 200, { timeoutMs: 5_000 }));
+    };
+    await Promise.all([...nodes, ...nodes, ...nodes, ...nodes].map(loop));
+    expect([...outcomes]).toEqual(["ran"]);
+    await sim.eventually(() => nodes.every(({ groups }) => groups.list().length === 0));
+  }));
+
 test("K11: a writer keeps its place while its node drains", () =>
   run(3, async (sim, [a, b, c], ask, begun) => {
     const calls = [ask(a, "holder", 3_000)];

@@ -10,6 +10,9 @@ import type { Leases } from "./leases.ts";
 import { ended, LockRequest } from "./lock-request.ts";
 import type { Lease } from "./types.ts";
 
+/** A caller may use the place of its node's previous one only if it asked within this time. It also limits how often that costs a raise. */
+const MAX_GAP_MICROS = 100_000;
+
 interface PermitPort {
   readonly core: NodeCore;
   readonly leases: Leases;
@@ -67,6 +70,8 @@ export class PermitQueue {
       caller.onSettled = () => {
         this.#callers.delete(caller.serial);
         this.#impatient.delete(caller);
+        // Any number of other nodes' callers may have asked in a long gap, and the next caller would pass them all.
+        if ((this.#oldest?.ticket ?? 0) - ticket > MAX_GAP_MICROS) this.#raiseTickets();
         this.#advance();
       };
       this.#callers.set(caller.serial, caller);
@@ -110,11 +115,16 @@ export class PermitQueue {
    * Requests keep the ticket of a caller that was served, so this node's next callers can overtake those of other nodes. A raise
    * costs a request for each permit. So it waits until this node has used its share of one round of permits.
    */
-  #raiseTickets(): void {
-    const { core, leases, permits } = this.#port;
-    const oldest = this.#oldest;
+  #countServed(): void {
+    const { core, permits } = this.#port;
     this.#servedSinceRaise = this.#queued.size === 0 ? 0 : this.#servedSinceRaise + 1;
-    if (oldest === undefined || this.#servedSinceRaise * core.machine.peers().length < permits.length) return;
+    if (this.#servedSinceRaise * core.machine.peers().length >= permits.length) this.#raiseTickets();
+  }
+
+  #raiseTickets(): void {
+    const { leases } = this.#port;
+    const oldest = this.#oldest;
+    if (oldest === undefined) return;
     this.#servedSinceRaise = 0;
     const requests = [...this.#queued.values()].filter(({ ticket }) => ticket < oldest.ticket);
     if (requests.length === 0) return;
@@ -169,7 +179,7 @@ export class PermitQueue {
   async #hold(permit: string, request: PermitRequest): Promise<void> {
     this.#held.set(permit, request);
     this.#oldest?.resolve(request.first);
-    this.#raiseTickets();
+    this.#countServed();
     await ended(request.first);
     // The permit's next grant can come before this news.
     if (this.#held.get(permit) !== request) return;

@@ -78,6 +78,23 @@ test("K10: permits that are released together do not all go to one node", () =>
     expect(mostOvertakers(begun)).toBeLessThanOrEqual(5);
   }));
 
+test.each([
+  { before: "was served", timeoutMs: 600_000 },
+  { before: "gave up", timeoutMs: 2_000 },
+])("K10: a late caller does not get the place of its node's caller that $before", ({ timeoutMs }) =>
+  run(20, async (sim, [a, b], ask, begun) => {
+    const writer = await a.strictNames.lock("api", { permits: 20, take: "all" });
+    const calls = [ask(a, "first", 1_000, { timeoutMs })];
+    await sim.sleep(250);
+    for (let count = 0; count < 100; count += 1) calls.push(ask(b, "backlog", 1_000));
+    await sim.sleep(250);
+    calls.push(ask(a, "late"));
+    await sim.sleep(3_000);
+    await Promise.all([writer.release(), ...calls]);
+    expect(begun.slice(begun.indexOf("late") + 1).length).toBeLessThanOrEqual(20);
+  }),
+);
+
 test.each([30_000, -30_000])("K10: the order holds with a wall clock that is off by %i ms", (byMs) =>
   run(3, async (sim, [a, b, c], ask, begun) => {
     sim.skew(b, byMs);

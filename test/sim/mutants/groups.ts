@@ -24,9 +24,8 @@ export const GROUPS: readonly Mutant[] = [
     edits: [
       {
         file: "src/groups/group-table.ts",
-        find: 'else operations.push({ kind: "memberDrop", isShutdown: undefined, group, serial });',
-        replace:
-          'else operations.push({ kind: "memberDrop", isShutdown: undefined, group, serial });\n      break;',
+        find: 'else operations.push({ kind: "memberDrop", group, serial, isShutdown });',
+        replace: 'else operations.push({ kind: "memberDrop", group, serial, isShutdown });\n      break;',
       },
     ],
     detectedBy: [JOIN_COUNT_RULE],

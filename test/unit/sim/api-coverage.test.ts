@@ -30,7 +30,7 @@ const COVERAGE = {
     presence: "fetch getByKey list track untrack update watch",
   },
   neither: {
-    node: "host inspect object serve service singleton singletons states watch",
+    node: "host inspect object schedule serve service singleton singletons states watch",
     names: "of",
     groups: "of",
     pubsub: "matching messages",

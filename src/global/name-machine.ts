@@ -165,6 +165,8 @@ export class NameMachine {
       this.#emitClash(operation);
       if (owner === this.#context.node.self)
         this.#verdicts.record(operation.name, operation, operation.settled);
+    } else if (!this.#verdicts.isEmpty && operation.kind !== "exit" && owner === this.#context.node.self) {
+      this.#verdicts.dropIfEnded(operation.name, operation.kind === "namePut" ? operation : undefined);
     }
     this.#table.apply(owner, sequence, operation);
     if (operation.kind !== "exit" && operation.successor !== undefined) {

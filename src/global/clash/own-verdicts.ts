@@ -1,6 +1,6 @@
 import { evictOldest } from "../../kernel/collections/evict-oldest.ts";
 import { MAX_REMEMBERED_CLASHES } from "../limits.ts";
-import type { EntryRef, NameEntry } from "../table/name-entry.ts";
+import type { NameEntry } from "../table/name-entry.ts";
 import type { SettledClash } from "../table/name-ops.ts";
 
 /**
@@ -10,32 +10,32 @@ import type { SettledClash } from "../table/name-ops.ts";
  * and gets a snapshot, which has no history. So the verdict is attached to the snapshot's entry.
  */
 export class OwnVerdicts {
-  /** The latest verdict for each name. */
-  readonly #byName = new Map<string, { readonly id: number; readonly settled: SettledClash }>();
+  /** The latest verdict for each name. It belongs to the process, whose registration gets a new id with each `reregister`. */
+  readonly #byName = new Map<string, { readonly serial: number; readonly settled: SettledClash }>();
 
   get isEmpty(): boolean {
     return this.#byName.size === 0;
   }
 
   /** Records the verdict that this node's entry for the name commits. */
-  record(name: string, { id }: Pick<EntryRef, "id">, settled: SettledClash): void {
+  record(name: string, { serial }: Pick<NameEntry, "serial">, settled: SettledClash): void {
     this.#byName.delete(name);
-    this.#byName.set(name, { id, settled });
+    this.#byName.set(name, { serial, settled });
     evictOldest(this.#byName, MAX_REMEMBERED_CLASHES);
   }
 
   /**
-   * Forgets the verdict if its registration has ended.
+   * Forgets the verdict if its winner no longer holds the name.
    *
    * @param entry this node's current entry for the name, if any
    */
-  dropIfEnded(name: string, entry: Pick<EntryRef, "id"> | undefined): void {
-    if (this.#byName.get(name)?.id !== entry?.id) this.#byName.delete(name);
+  dropIfEnded(name: string, entry: Pick<NameEntry, "serial"> | undefined): void {
+    if (this.#byName.get(name)?.serial !== entry?.serial) this.#byName.delete(name);
   }
 
-  /** Returns the latest clash that this registration won, if any. */
-  of({ name, id }: Pick<NameEntry, "name" | "id">): SettledClash | undefined {
+  /** Returns the latest clash that this entry's process won, if any. */
+  of({ name, serial }: Pick<NameEntry, "name" | "serial">): SettledClash | undefined {
     const existing = this.#byName.get(name);
-    return existing?.id === id ? existing.settled : undefined;
+    return existing?.serial === serial ? existing.settled : undefined;
   }
 }

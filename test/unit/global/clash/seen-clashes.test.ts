@@ -24,27 +24,32 @@ test("a name clash is not reported again while it is in the cache of seen clashe
   expect(heard.addIfNew(settled(0)), "one more").toBe(true);
 });
 
-test("a name clash's result is kept for as long as the winning registration exists", () => {
+test("a name clash's result is kept for as long as the winner holds the name", () => {
   const verdicts = new OwnVerdicts();
-  verdicts.record("x", { id: 3 }, settled(3));
-  verdicts.dropIfEnded("x", { id: 3 });
-  expect(verdicts.of({ name: "x", id: 3 })).toEqual(settled(3));
-  expect(verdicts.of({ name: "x", id: 4 })).toBeUndefined();
+  verdicts.record("x", { serial: 3 }, settled(3));
+  verdicts.dropIfEnded("x", { serial: 3 });
+  expect(verdicts.of({ name: "x", serial: 3 })).toEqual(settled(3));
+  expect(verdicts.of({ name: "x", serial: 4 })).toBeUndefined();
   verdicts.dropIfEnded("x", undefined);
   expect(verdicts.isEmpty).toBe(true);
 });
 
 test("the oldest results of name clashes are evicted when their cache is full", () => {
   const verdicts = new OwnVerdicts();
-  for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
-  expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
+  for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1)
+    verdicts.record(`n${id}`, { serial: id }, settled(id));
+  expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, serial: id })?.contenders.length)).toEqual([
+    undefined,
+    1,
+  ]);
 });
 
 test("storing a name clash's result again postpones its eviction from the cache", () => {
   const verdicts = new OwnVerdicts();
-  for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
-  for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
-  expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
+  for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1)
+    verdicts.record(`n${id}`, { serial: id }, settled(id));
+  for (const name of ["n0", "new"]) verdicts.record(name, { serial: 0 }, settled(0));
+  expect(verdicts.of({ name: "n0", serial: 0 })).toEqual(settled(0));
 });
 
 test("two name clashes count as duplicates if they share a winner or, lacking one, their oldest registration", () => {

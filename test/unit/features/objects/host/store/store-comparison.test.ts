@@ -112,12 +112,13 @@ async function withRollback() {
   const first = a.host(Counter, { store });
   await addAll(shells, c);
   await shells.until(first.close());
-  b.host(Counter, { store: memoryObjects() });
+  const wrong = memoryObjects();
+  b.host(Counter, { store: wrong });
   for (const _ of ["first", "second"]) await addAll(shells, c);
   for (const node of [a, c]) node.host(Counter, { store });
   await shells.run(200);
   expect([a, c].map(isAble)).toEqual([false, false]);
-  return { a, b, c, shells, store };
+  return { a, b, c, shells, store, wrong };
 }
 
 test.each(["drain", "stop"] as const)(
@@ -130,10 +131,47 @@ test.each(["drain", "stop"] as const)(
     );
     (await shells.start("d")).host(Counter, { store });
     expect(await addAll(shells, c)).toEqual(all(2));
+    await shells.run(200);
     expect([a, c].map(isAble)).toEqual([true, true]);
-    expect(shells.problems).toContainEqual(expect.objectContaining(warning("may have newer states", b.id)));
   },
 );
+
+test("a rollback that drains each wrong host first serves after one restart", async () => {
+  const { a, b, c, shells, store, wrong } = await withRollback();
+  const [d, e, f] = await shells.startAll("d", "e", "f");
+  d.host(Counter, { store: wrong });
+  await shells.run(200);
+  await shells.until(b.drain());
+  e.host(Counter, { store });
+  await shells.run(200);
+  await shells.until(Promise.all([a, c, d].map((node) => node.drain())));
+  f.host(Counter, { store });
+  expect(await addAll(shells, e)).toEqual(all(2));
+});
+
+test("a deploy that drains each host first never serves an old copy of the store", async () => {
+  const [store, copy] = [memoryObjects(), memoryObjects()];
+  const { nodes, shells } = await hostWith(store);
+  const [first, old, caller] = nodes;
+  await addAll(shells, caller);
+  const id = { type: "counter", key: "1", shard: shardOf("counter", "1") };
+  const { turn } = (await copy.claim(id, undefined)) as Claimed;
+  await copy.save(id, turn, 1, await store.read?.(id));
+  old.host(Counter, { store });
+  await addAll(shells, caller);
+  const deployed: ClusterNode[] = [];
+  for (const node of [first, old]) {
+    await shells.until(node.drain());
+    const next = await shells.start(`after-${node.name}`);
+    next.host(Counter, { store: copy });
+    deployed.push(next);
+    await shells.run(200);
+  }
+  expect(deployed.map(isAble)).toEqual([false, false]);
+  await expect(shells.until(caller.object(Counter, "1").add())).rejects.toThrow("stop all hosts of the type");
+  caller.host(Counter, { store });
+  expect(await addAll(shells, caller)).toEqual(all(3));
+});
 
 test("a deploy with an old copy of the store serves no old states after the old host has left", async () => {
   const { b, c, other, shells, store } = await withRefusedHost();

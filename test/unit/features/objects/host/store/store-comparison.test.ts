@@ -185,12 +185,41 @@ test("a deploy with an old copy of the store serves no old states after the old 
   expect(await addAll(shells, c)).toEqual(all(3));
 });
 
+test("the first hosts of a store are not replaced by hosts with a copy of it", async () => {
+  const claims = vi.spyOn(builtIn, "claim");
+  const [store, copy] = [memoryObjects(), memoryObjects()];
+  const { nodes, shells } = await hostWith(store);
+  const [first, second, third] = nodes;
+  await addAll(shells, third);
+  for (const [id] of [...claims.mock.calls]) {
+    const { turn } = (await copy.claim(id, undefined)) as Claimed;
+    await copy.save(id, turn, 1, await store.read?.(id));
+  }
+  await addAll(shells, third);
+  second.host(Counter, { store: copy });
+  await shells.run(200);
+  await shells.until(first.drain());
+  third.host(Counter, { store: copy });
+  expect(await addAll(shells, third)).toEqual(all("TIMEOUT"));
+});
+
+test("a rollback serves although the store fails to list once", async () => {
+  const { b, c, shells, store } = await withRollback();
+  await shells.until(b.drain());
+  const down = new Error("down");
+  // The first listing checks whether the store is empty.
+  vi.spyOn(builtIn, "list").mockRejectedValueOnce(down).mockRejectedValueOnce(down);
+  (await shells.start("d")).host(Counter, { store });
+  expect(await addAll(shells, c)).toEqual(all(2));
+});
+
 test("the states of a new type do not end the refusal of a wrong store", async () => {
   const Added = defineObject("added", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
   const { a, b, c, other, shells } = await withRefusedHost();
   a.host(Added, { store: other });
   await shells.until(c.object(Added, "1").add());
   await shells.until(b.drain());
+  for (const type of [Added, Counter]) c.host(type, { store: other });
   expect(await addAll(shells, c)).toEqual(all("TIMEOUT"));
 });
 

@@ -3,15 +3,16 @@ import { InvalidArgumentError } from "./errors/errors.ts";
 import { simulation } from "./simulation.ts";
 import type { Clock } from "./time/clock.ts";
 
-/** The symbols under which Node.js keeps `AsyncLocalStorage` values on a resource: up to version 22, and from 24 on. */
-const CONTEXT_SYMBOLS = ["kResourceStore", "context_frame"];
-
 /** A resource inherits the context that it is created in, and a program may import this module lazily, inside a request. */
 function emptyResource(): AsyncResource {
   const resource = new AsyncResource("Rollcall");
   // Node.js has no public way to drop a context.
-  for (const symbol of Object.getOwnPropertySymbols(resource))
-    if (CONTEXT_SYMBOLS.includes(symbol.description ?? "")) Reflect.deleteProperty(resource, symbol);
+  for (const symbol of Object.getOwnPropertySymbols(resource)) {
+    // Up to Node.js 22. The property must go, so that the proxy below sees a write.
+    if (symbol.description === "kResourceStore") Reflect.deleteProperty(resource, symbol);
+    // From 24 on. This one must stay: each entry into the scope reads it, which is several times slower through the proxy.
+    if (symbol.description === "context_frame") Reflect.set(resource, symbol, undefined);
+  }
   return resource;
 }
 
@@ -37,7 +38,7 @@ let shared: AsyncResource | undefined = Object.setPrototypeOf(
 const SHARED_ID = "_propagate" in AsyncLocalStorage.prototype ? shared?.asyncId() || undefined : undefined;
 
 /** True if a callback can be called directly: it would see no async context, and leave none behind for the next callback. */
-export function isInEmptyContext(): boolean {
+function isInEmptyContext(): boolean {
   return shared !== undefined && executionAsyncId() === SHARED_ID;
 }
 
@@ -53,6 +54,18 @@ export function inEmptyContext<T>(run: () => T, clock?: Clock): T | Promise<Awai
   return runInAsyncScope.call(shared, runToPromise as () => unknown, run) as T;
 }
 
+/** Like `inEmptyContext`, but passes two arguments. It needs no closure, which matters at millions of messages a second. */
+export function callInEmptyContext<A, B>(run: (a: A, b: B) => unknown, a: A, b: B, clock: Clock): unknown {
+  if (isInEmptyContext()) return run(a, b);
+  if (shared === undefined || simulation.caller !== undefined)
+    return inEmptyContext(run.bind(undefined, a, b), clock);
+  return runInAsyncScope.call(shared, callToPromise as () => unknown, run, a, b);
+}
+
+function callToPromise<A, B>(this: (a: A, b: B) => unknown, a: A, b: B): unknown {
+  return toPromise(this(a, b));
+}
+
 function inOwnResource(run: () => unknown): unknown {
   return new AsyncResource("Rollcall", 0).runInAsyncScope(runToPromise, run);
 }
@@ -64,7 +77,10 @@ export function withStore<T>(storage: AsyncLocalStorage<T>, store: T, run: () =>
 
 /** Takes the function as `this`, because passing it as an argument makes `runInAsyncScope` allocate an array. */
 function runToPromise(this: () => unknown): unknown {
-  const result = this();
+  return toPromise(this());
+}
+
+function toPromise(result: unknown): unknown {
   return isThenable(result) ? Promise.resolve(result) : result;
 }
 

@@ -5,7 +5,7 @@ import type { Operation } from "../../kernel/telemetry/telemetry.ts";
 import type { Delivery } from "../../runtime/processes/delivery.ts";
 import { codeOf } from "../../runtime/telemetry/metrics.ts";
 import type { Span, Tracer } from "../../runtime/telemetry/tracer.ts";
-import type { Handler, ProcessContext } from "../../runtime/types.ts";
+import type { Handler } from "../../runtime/types.ts";
 
 /** Starts the span of an outgoing message, unless it is Rollcall's own. The address has not been validated yet. */
 export function startOutgoing(
@@ -23,8 +23,6 @@ function textOf(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 
-const spansOfHandlers = new WeakMap<ProcessContext, Span>();
-
 /** Wraps a handler for one traced message. The wrapper runs in the handler's empty context, so the span ends with that context. */
 export function tracedHandler(tracer: Tracer, handler: Handler, delivery: Delivery): Handler {
   const { reply, trace } = delivery;
@@ -32,7 +30,6 @@ export function tracedHandler(tracer: Tracer, handler: Handler, delivery: Delive
     const kind = reply === undefined ? "handleMessage" : "handleCall";
     const span = tracer.start({ kind, name: trace?.destination, pid: context.self.pid }, trace?.context);
     if (span === undefined) return handler(message, context);
-    spansOfHandlers.set(context, span);
     const onThrown = (error: unknown): string => {
       // The members of a group share one delivery, so it gets this handler's span only now, just before the error is logged.
       attachSpan(delivery, span);
@@ -40,11 +37,4 @@ export function tracedHandler(tracer: Tracer, handler: Handler, delivery: Delive
     };
     return span.cover(() => span.enter(() => handler(message, context)), onThrown);
   };
-}
-
-/** Records an error that a wrapper of the user's function has caught, so that the handler itself does not throw. Returns the span. */
-export function failSpanOf(context: ProcessContext, error: unknown): Span | undefined {
-  const span = spansOfHandlers.get(context);
-  span?.fail(error);
-  return span;
 }

@@ -14,6 +14,7 @@ export function readNodeGauges({ core, inbox, leases, monitors }: NodeParts, gau
     processes: processes.size,
     queuedMessages: processes.queuedMessages,
     inboundBytes: core.memory.inbound.used,
+    inboundBufferBytes: core.memory.inbound.bufferBytes,
     inboundReserveBytes: core.memory.inbound.reserveUsed,
     outboundBytes: core.outbox.queuedBytes,
     pendingBytes: waits.budget.used,

@@ -27,12 +27,6 @@ const MIN_REMAINING = { part: 1 / 4, ms: 2_000 } as const;
 /** The fraction of `limits.pendingBytes` that is reserved for calls, so that a burst of name operations cannot use it. */
 const RESERVED_FRACTION = 1 / 16;
 
-/**
- * Of a default limit that has grown, name operations get only this fraction. Each needs more memory once it starts, and a heap full
- * of such small objects takes seconds to collect.
- */
-const GROWN_FRACTION = 1 / 2;
-
 const TOO_SLOW =
   "Too many name operations are queued for this one to finish in time, so it has not begun. Start fewer at once, or give it a longer timeoutMs";
 
@@ -137,9 +131,7 @@ export class MachineRequests {
    */
   rejectIfFull(queued?: WaitOptions): Promise<never> | undefined {
     const { clock, limitErrors, missed, queue, waits } = this.#context;
-    const { budget } = waits;
-    const share = budget.used < budget.guaranteed * (1 - RESERVED_FRACTION) - WAIT_BYTES ? 1 : GROWN_FRACTION;
-    if (!waits.hasRoom(WAIT_BYTES, share))
+    if (!waits.hasRoom(WAIT_BYTES, 1 - RESERVED_FRACTION))
       return this.#rejected(limitErrors.error("waits", () => waits.limitError()));
     if (queued === undefined || queue.expectedWaitMs <= queued.timeoutMs * MAX_QUEUED_FRACTION)
       return undefined;

@@ -1,4 +1,4 @@
-import { maxHeapBytes } from "../../kernel/memory/heap.ts";
+import { usableHeapBytes } from "../../kernel/memory/process-memory.ts";
 
 /**
  * The limits of the HTTP service. Anything over a limit is rejected with the code `LIMIT_EXCEEDED` and the limit's name, or is
@@ -47,7 +47,7 @@ export interface ServiceLimits {
    * Maximum size of all sessions' queued events. Beyond it, each session gets only its share: this limit divided by `sessions`.
    * Once half of it is in use, a session that holds more than its share forgets messages that it has already sent to its client. A
    * client that resumes then does not get those again, and sees a gap in the events' numbers. Default: 1/8 of the heap limit, or
-   * more until memory is short.
+   * less while memory is short.
    */
   readonly totalInboxBytes: number;
   /** Maximum calls that a session's client has not answered yet. Default: 1,000. */
@@ -81,7 +81,7 @@ export interface ServiceLimits {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-const HEAP_BYTES = maxHeapBytes();
+const HEAP_BYTES = usableHeapBytes();
 
 export const DEFAULT_LIMITS: ServiceLimits = {
   bodyBytes: MIB,

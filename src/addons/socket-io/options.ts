@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../index.ts";
 import { InvalidArgumentError, messageOf } from "../../kernel/errors/errors.ts";
 import { WarningFilter } from "../../kernel/logging/warning-filter.ts";
-import { maxHeapBytes } from "../../kernel/memory/heap.ts";
+import { usableHeapBytes } from "../../kernel/memory/process-memory.ts";
 import { checkBoolean, checkKeys } from "../../kernel/validation/options.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 
@@ -65,7 +65,7 @@ export function parseOptions(owner: keyof typeof KEYS, node: ClusterNode, option
   if (typeof node?.spawn !== "function")
     throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
   checkKeys(options, new Set(KEYS[owner]), `${owner}()`, "options.");
-  const heapBytes = maxHeapBytes();
+  const heapBytes = usableHeapBytes();
   const {
     bufferBytes = Math.floor(heapBytes / 8),
     peerTimeoutMs = 120_000,

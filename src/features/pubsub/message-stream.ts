@@ -60,7 +60,8 @@ const entries = new WeakMap<Delivery, QueuedEvent<Broadcast>>();
 function sharedEntry(topic: string, delivery: Delivery): QueuedEvent<Broadcast> {
   let entry = entries.get(delivery);
   if (entry === undefined) {
-    entry = { event: new UnreadBroadcast(topic, delivery), bytes: delivery.bytes, readers: 0 };
+    const { bufferBytes, bytes } = delivery;
+    entry = { event: new UnreadBroadcast(topic, delivery), bytes, bufferBytes, readers: 0 };
     entries.set(delivery, entry);
   }
   return entry;

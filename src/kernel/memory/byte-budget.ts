@@ -4,56 +4,36 @@ import type { MemoryGauge } from "./memory-gauge.ts";
 /** While memory is plentiful, a default limit stays this many times above its use, which is beyond all thresholds of a budget. */
 const HEADROOM = 4;
 
-/** The part of a default that no other budget can take away. */
-const RESERVED_SHARE = 1 / 16;
+/** The part of a default that is allowed even in full memory, so that small work goes on. */
+const GUARANTEED_SHARE = 1 / 16;
 
-/** One option under `limits` that bounds memory. A value that the user has set is exact. A default grows until memory is short. */
+/** One option under `limits` that bounds memory. A value that the user has set is exact. A default allows only what is free. */
 export class MemoryLimit {
   declare readonly limit: string;
   /** The option's value. */
   declare readonly bytes: number;
-  readonly #gauge: MemoryGauge | undefined;
+  /** What is allowed however short memory is. */
+  declare readonly guaranteed: number;
+  declare protected readonly gauge: MemoryGauge | undefined;
 
   /** @param gauge given only for a default */
   constructor(limit: string, bytes: number, gauge?: MemoryGauge) {
     this.limit = limit;
     this.bytes = bytes;
-    this.#gauge = gauge;
+    this.guaranteed = gauge === undefined ? bytes : bytes * GUARANTEED_SHARE;
+    this.gauge = gauge;
   }
 
-  /** What is allowed however short memory is. A default loses what budgets have taken beyond their own defaults. */
-  get guaranteed(): number {
-    const borrowedBytes = this.#gauge?.borrowedBytes ?? 0;
-    return borrowedBytes === 0
-      ? this.bytes
-      : Math.max(this.bytes * RESERVED_SHARE, this.bytes - borrowedBytes);
-  }
-
-  /**
-   * The limit for a queue that is longer than its default count. A default does not grow for it, because small messages that
-   * nothing reads would fill any heap, and allows nothing once memory is full.
-   */
-  get forLongQueue(): number {
-    return (this.#gauge?.pressure ?? 0) < 1 ? this.guaranteed : 0;
-  }
-
-  /** The limit for a queue or table that holds this much. A default is reached exactly when memory is full. */
-  allowedAt(usedBytes: number): number {
-    if (this.#gauge === undefined || usedBytes * HEADROOM <= this.guaranteed) return this.guaranteed;
-    const grownBytes = usedBytes * Math.min(HEADROOM, 1 / this.#gauge.pressure);
-    return Math.max(this.guaranteed, grownBytes);
-  }
-
-  /** True if this many bytes are within `share` of the limit. */
-  allows(usedBytes: number, share = 1): boolean {
-    return usedBytes <= this.guaranteed * share || usedBytes <= this.allowedAt(usedBytes) * share;
+  /** The part of these bytes of Buffers that does not count against a share of the heap. */
+  discountOf(bufferBytes: number): number {
+    return bufferBytes * (this.gauge?.bufferDiscount ?? 0);
   }
 }
 
-/** Counts the memory that a queue or table holds, against one option under `limits`. */
+/** Counts the memory of a table against one option under `limits`. A default grows beyond its value until memory is short. */
 export class ByteBudget extends MemoryLimit {
   used = 0;
-  /** The part of `used` that the owner frees by itself when memory is short. It takes nothing away from other budgets. */
+  /** The part of `used` that the owner frees by itself when memory is short. */
   evictableBytes = (): number => 0;
 
   constructor(limit: string, bytes: number, gauge?: MemoryGauge) {
@@ -65,10 +45,15 @@ export class ByteBudget extends MemoryLimit {
     return this.allowedAt(this.used);
   }
 
-  /** A quick check that this much more stays below half of `guaranteed`. */
-  isAmple(bytes: number): boolean {
-    const twice = 2 * (this.used + bytes);
-    return twice < this.bytes * RESERVED_SHARE || twice < this.guaranteed;
+  /** The limit while the budget holds this much. A default is reached exactly when memory is full. */
+  allowedAt(usedBytes: number): number {
+    if (this.gauge === undefined || usedBytes * HEADROOM <= this.guaranteed) return this.guaranteed;
+    return Math.max(this.guaranteed, usedBytes * Math.min(HEADROOM, 1 / this.gauge.pressure));
+  }
+
+  /** True if this many bytes are within `share` of the limit. */
+  allows(usedBytes: number, share = 1): boolean {
+    return usedBytes <= this.guaranteed * share || usedBytes <= this.allowedAt(usedBytes) * share;
   }
 
   /** An empty budget accepts any size, so that a low limit cannot block an item for ever. */

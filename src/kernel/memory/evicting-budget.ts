@@ -1,4 +1,4 @@
-import { ByteBudget } from "./byte-budget.ts";
+import { QueueBudget } from "./queue-budget.ts";
 
 /** A queue or log whose readers can recover from losing its oldest items. */
 export interface Evictable {
@@ -8,7 +8,7 @@ export interface Evictable {
 }
 
 /** A budget that never refuses: it makes room by evicting from its largest users, so that a busy one does not empty the quiet ones. */
-export class EvictingBudget extends ByteBudget {
+export class EvictingBudget extends QueueBudget {
   readonly users = new Set<Evictable>();
 
   makeRoom(): void {

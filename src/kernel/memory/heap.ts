@@ -7,7 +7,7 @@ import { IS_BUN } from "../environment/runtime.ts";
 /** Bun's heap has no limit. This one is close to the default of Node.js. */
 const BUN_HEAP = { maxBytes: 4 * 2 ** 30, machineShare: 0.5 } as const;
 
-/** The size from which the default byte limits are derived. */
+/** The limit of both generations of the heap together. */
 export function maxHeapBytes(): number {
   if (!IS_BUN) return getHeapStatistics().heap_size_limit;
   return Math.min(BUN_HEAP.maxBytes, Math.floor(machineBytes() * BUN_HEAP.machineShare));

@@ -8,7 +8,7 @@ export interface MemoryUse {
 
 /** The memory of the OS process: real in production, and scripted in tests. */
 export interface MemorySource {
-  /** Returns one entry for each kind of memory that can run out, always in the same order. May return a recent reading again. */
+  /** Returns one entry for each kind of memory that can run out, in a fixed order with the heap first. May repeat a recent reading. */
   read(): readonly MemoryUse[];
   /** Calls `run` once, with a new reading, after the next full garbage collection. */
   afterCollection(run: (reading: readonly MemoryUse[]) => void): void;
@@ -23,18 +23,22 @@ const FULL = 0.75;
  */
 const STEEPNESS = 3;
 
+/** Evictable bytes count as free up to this fraction of a limit, because they may lie in another kind of memory, and go only later. */
+const MAX_EVICTABLE = 1 / 8;
+
 interface TrackedBudget {
   readonly used: number;
-  /** Its share of the heap. */
-  readonly bytes: number;
   /** The part of `used` that it frees by itself when memory is short. */
   readonly evictableBytes?: () => number;
 }
 
 /** Tells the default byte limits how short memory really is. */
 export class MemoryGauge {
-  /** By how much the budgets exceeded their shares when `pressure` was last read. Each such growth reads it. */
-  borrowedBytes = 0;
+  /**
+   * Buffers lie outside the heap, so this part of their size does not count against a share of it. That gives them the same share of
+   * the machine's memory.
+   */
+  readonly bufferDiscount: number;
   readonly #source: MemorySource;
   readonly #budgets: TrackedBudget[] = [];
   #last: readonly MemoryUse[];
@@ -45,6 +49,8 @@ export class MemoryGauge {
     this.#source = source;
     this.#last = source.read();
     this.#uncountedBytes = this.#last.map(({ usedBytes }) => usedBytes);
+    const limits = this.#last.map(({ limitBytes }) => limitBytes);
+    this.bufferDiscount = 1 - (limits[0] as number) / Math.max(...limits);
     const follow = (reading: readonly MemoryUse[]): void => {
       this.#update(reading, true);
       source.afterCollection(follow);
@@ -59,23 +65,37 @@ export class MemoryGauge {
 
   /** Near 0 while memory is plentiful, and 1 or more when it is full. */
   get pressure(): number {
+    let fraction = 0;
+    for (const [index, use] of this.#read().entries())
+      fraction = Math.max(fraction, this.#liveBytes(use, index) / use.limitBytes);
+    return (fraction / FULL) ** STEEPNESS;
+  }
+
+  /** How much more fits until memory is full, once idle objects have made room. Negative beyond that. */
+  get freeBytes(): number {
+    const evictableBytes = this.#budgets.reduce((sum, budget) => sum + (budget.evictableBytes?.() ?? 0), 0);
+    let freeBytes = Number.POSITIVE_INFINITY;
+    for (const [index, use] of this.#read().entries()) {
+      const keptBytes =
+        this.#liveBytes(use, index) - Math.min(evictableBytes, use.limitBytes * MAX_EVICTABLE);
+      freeBytes = Math.min(freeBytes, use.limitBytes * FULL - keptBytes);
+    }
+    return freeBytes;
+  }
+
+  #read(): readonly MemoryUse[] {
     const reading = this.#source.read();
     if (reading !== this.#last) this.#update(reading, false);
-    const countedBytes = this.#countedBytes();
-    this.borrowedBytes = this.#budgets.reduce(
-      (sum, budget) => sum + Math.max(0, budget.used - (budget.evictableBytes?.() ?? 0) - budget.bytes),
-      0,
+    return reading;
+  }
+
+  #liveBytes({ limitBytes, usedBytes, youngBytes = 0 }: MemoryUse, index: number): number {
+    const estimatedBytes = Math.min(
+      usedBytes + youngBytes,
+      (this.#uncountedBytes[index] ?? 0) + this.#countedBytes(),
     );
-    let fraction = 0;
-    for (const [index, { limitBytes, usedBytes, youngBytes = 0 }] of reading.entries()) {
-      const estimatedBytes = Math.min(
-        usedBytes + youngBytes,
-        (this.#uncountedBytes[index] ?? 0) + countedBytes,
-      );
-      // V8 collects before garbage has filled half of the free memory, so at least this much is live, whatever the estimate says.
-      fraction = Math.max(fraction, Math.max(estimatedBytes, 2 * usedBytes - limitBytes) / limitBytes);
-    }
-    return (fraction / FULL) ** STEEPNESS;
+    // V8 collects before garbage has filled half of the free memory, so at least this much is live, whatever the estimate says.
+    return Math.max(estimatedBytes, 2 * usedBytes - limitBytes);
   }
 
   #countedBytes(): number {

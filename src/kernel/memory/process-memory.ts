@@ -15,8 +15,6 @@ const MIB = 2 ** 20;
 const YOUNG = { share: 0.1, bytes: 192 * MIB } as const;
 /** The young generation has three spaces of `--max-semi-space-size`. */
 const SEMI_SPACES = 3;
-/** The `--max-semi-space-size` of Node.js 20, with which the default byte limits fit a small heap. */
-const SMALL_SEMI_SPACE_MIB = 16;
 /**
  * How full the heap's pages are. Above `normal`, the gauge's own margin covers the rest. Below `worst`, the rest consists of holes,
  * which V8 removes before it gives up.
@@ -37,10 +35,9 @@ export class ProcessMemory implements MemorySource {
   readonly #isInContainer = this.#machineBytes < askSystem(totalmem);
   #reading: readonly MemoryUse[] = [];
   #readAtMs = Number.NEGATIVE_INFINITY;
-  readonly #oldLimitBytes: (() => number) | undefined;
 
-  constructor(oldLimitBytes?: () => number) {
-    this.#oldLimitBytes = oldLimitBytes;
+  get heapBytes(): number {
+    return this.#oldGeneration.pageLimitBytes;
   }
 
   read(): readonly MemoryUse[] {
@@ -64,7 +61,7 @@ export class ProcessMemory implements MemorySource {
       this.#machineBytes,
       processBytes + Math.max(0, Math.min(freeBytes, containerFreeBytes)),
     );
-    const old = this.#oldGeneration.read(heap, heapSpaces(), this.#oldLimitBytes?.());
+    const old = this.#oldGeneration.read(heap);
     this.#reading = [old, { usedBytes: processBytes, limitBytes }];
     this.#readAtMs = monotonicNow(realClock);
     return this.#reading;
@@ -95,16 +92,18 @@ export function containerBytes(limitBytes: number, files = CGROUP_FILES): number
 
 /** V8 applies its limit to whole pages. Strings of 90 kB leave a third of each page empty, so that less of them fits. */
 export class OldGeneration {
-  readonly #pageLimitBytes: number;
+  /** Where a flag hides it, the lowest of the high estimates so far, because a low guess would refuse work that fits. */
+  pageLimitBytes: number;
   #pageBytes = 0;
   /** The most that the present pages have held. The holes that a collection leaves in them can be filled again. */
   #peakBytes = 0;
 
-  constructor(pageLimitBytes = oldGenerationLimit(maxHeapBytes())) {
-    this.#pageLimitBytes = pageLimitBytes;
+  constructor(pageLimitBytes = usableHeapBytes()) {
+    this.pageLimitBytes = pageLimitBytes;
   }
 
-  read(heap = heapUse(), spaces = heapSpaces(), pageLimitBytes = this.#pageLimitBytes): Required<MemoryUse> {
+  read(heap = heapUse(), spaces = heapSpaces()): Required<MemoryUse> {
+    this.pageLimitBytes = Math.min(this.pageLimitBytes, usableHeapBytes(spaces));
     const old = spaces.filter(({ space_name: name }) => !name.startsWith("new_"));
     const usedBytes = sumOf(old, (space) => space.space_used_size) || heap.used_heap_size;
     const pageBytes = sumOf(old, (space) => space.space_size) || usedBytes;
@@ -112,22 +111,17 @@ export class OldGeneration {
     this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
     this.#pageBytes = pageBytes;
     const pageUse = Math.max(PAGE_USE.worst, this.#peakBytes / pageBytes);
-    const limitBytes = pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
+    const limitBytes = this.pageLimitBytes * Math.min(1, pageUse / PAGE_USE.normal);
     return { usedBytes, limitBytes, youngBytes: Math.max(0, heap.used_heap_size - usedBytes) };
   }
 }
 
 /**
- * The default byte limits are shares of both generations, but queues and tables end up in the old one. Smaller defaults would
- * refuse work that fits, so this is only a warning.
+ * The size of which the default byte limits are shares. It excludes the young generation, because queues and tables end up in the old
+ * one. On Node.js 24, the young one can be the larger.
  */
-export function smallHeapWarning(heapLimitBytes = maxHeapBytes(), flags = nodeFlags()): string | undefined {
-  // With this flag, V8 gives the young generation a small share.
-  if (/--max.heap.size/.test(flags)) return undefined;
-  const oldBytes = oldGenerationLimit(heapLimitBytes, flags);
-  if (heapLimitBytes - oldBytes <= Math.max(oldBytes, SEMI_SPACES * SMALL_SEMI_SPACE_MIB * MIB))
-    return undefined;
-  return `The default byte limits can exhaust this heap under overload, because its young generation is larger than --max-old-space-size. Start Node.js with --max-semi-space-size=${SMALL_SEMI_SPACE_MIB}, or with a larger heap.`;
+export function usableHeapBytes(spaces = heapSpaces()): number {
+  return oldGenerationCeiling(maxHeapBytes(), nodeFlags(), spaces);
 }
 
 /** V8 reports only the sum of both generations. With `--max-old-space-size=128`, that is 176 MiB or more. */
@@ -140,7 +134,6 @@ export function oldGenerationLimit(heapLimitBytes: number, flags = nodeFlags(), 
   if (statedBytes < heapLimitBytes && !isStatedOtherwise) return statedBytes;
   const semiSpaceBytes = flagBytes("max-semi-space-size");
   if (semiSpaceBytes !== undefined) return heapLimitBytes - SEMI_SPACES * semiSpaceBytes;
-  // Too low a guess only keeps the default limits from growing. Too high a guess would let the heap run out.
   return isStatedOtherwise
     ? Math.max(heapLimitBytes - young, heapLimitBytes / 4)
     : heapLimitBytes * (1 - YOUNG.share);

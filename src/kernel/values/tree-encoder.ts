@@ -1,6 +1,7 @@
 import { Buffer } from "node:buffer";
 import { EMPTY } from "../collections/appended.ts";
 import { MalformedError } from "../errors/malformed.ts";
+import { wideTextBytes } from "../memory/memory-estimate.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 import { copyBytes, isBytes, isMarked, MAX_TREE_BUFFER } from "./value-bytes.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
@@ -151,11 +152,13 @@ export function finishTree(
   }
   if (depth === MAX_DEPTH) throw new MalformedError(`a value nested more than ${MAX_DEPTH} deep`);
   let parts = 0;
+  let textBytes = 0;
   if (Array.isArray(tree)) {
     parts = tree.length;
     for (let index = 0; index < tree.length; index += 1) {
       const item: unknown = tree[index];
-      if (typeof item === "object" && item !== null)
+      if (typeof item === "string") textBytes += wideTextBytes(item);
+      else if (typeof item === "object" && item !== null)
         tree[index] = finishTree(item, packed, found, freezes, depth + 1);
     }
   } else {
@@ -165,11 +168,12 @@ export function finishTree(
       if (!isOwn.call(object, key)) continue;
       parts += 1;
       const part = object[key];
+      if (typeof part === "string") textBytes += wideTextBytes(part);
       if (typeof part !== "object" || part === null) continue;
       const finished = finishTree(part, packed, found, freezes, depth + 1);
       if (finished !== part) object[key] = finished;
     }
   }
-  if (found !== undefined) found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part;
+  if (found !== undefined) found.objectBytes += MEMORY_BYTES.object + parts * MEMORY_BYTES.part + textBytes;
   return freezes ? Object.freeze(tree) : tree;
 }

@@ -1,11 +1,11 @@
-import type { MemoryLimit } from "../../kernel/memory/byte-budget.ts";
+import type { QueueBudget } from "../../kernel/memory/queue-budget.ts";
 import { sumOf } from "../../kernel/telemetry/gauges.ts";
 
 /** A process is stuck once it has waited this long for its handlers. The same time separates searches that free too little. */
 const STUCK_MS = 50;
 
-/** The part of `limits.inboundBytes` that stuck processes keep between them, so that a short backlog is never dropped. */
-const KEPT_SHARE = { normally: 1 / 2, inFullMemory: 1 / 16 } as const;
+/** The part of what `limits.inboundBytes` allows that stuck processes keep between them, so that a short backlog is never dropped. */
+const KEPT_SHARE = 1 / 2;
 
 interface Waiting {
   /** Since when it has waited for an `async` handler, and could start no message. */
@@ -18,11 +18,11 @@ interface Waiting {
 
 /** Takes memory back from the mailboxes of stuck processes, longest first, when another process needs it. */
 export class StuckProcesses {
-  readonly #inbound: MemoryLimit;
+  readonly #inbound: QueueBudget;
   readonly #candidates: () => readonly Waiting[];
   #nextSearchMs = Number.NEGATIVE_INFINITY;
 
-  constructor(inbound: MemoryLimit, candidates: () => readonly Waiting[]) {
+  constructor(inbound: QueueBudget, candidates: () => readonly Waiting[]) {
     this.#inbound = inbound;
     this.#candidates = candidates;
   }
@@ -37,8 +37,7 @@ export class StuckProcesses {
       ({ blockedSinceMs = movedAtMs }) => movedAtMs - blockedSinceMs >= STUCK_MS,
     );
     let keptBytes = stuck.reduce((most, { queuedBytes }) => Math.max(most, queuedBytes), 0);
-    const { bytes, forLongQueue } = this.#inbound;
-    const allowedBytes = bytes * (forLongQueue > 0 ? KEPT_SHARE.normally : KEPT_SHARE.inFullMemory);
+    const allowedBytes = this.#inbound.allowed * KEPT_SHARE;
     const holdTooMuch = (): boolean =>
       sumOf(stuck, ({ ownShare, queuedBytes }) => ownShare * Math.min(queuedBytes, keptBytes)) > allowedBytes;
     while (holdTooMuch()) {

@@ -1,4 +1,5 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
+import { LONG_BUFFER, memoryOfEncoded, wideTextBytes } from "../../kernel/memory/memory-estimate.ts";
 import { type Copier, queuedCopierOf } from "../../kernel/values/queued-copier.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
@@ -44,6 +45,8 @@ export class Delivery {
   holders = 0;
   /** How much of that memory counts against the reserve of the `InboundBudget`. */
   declare reserveBytes?: number;
+  /** The part of `bytes` that lies outside the heap. Not set for calls, whose bytes may be arguments that a method decodes. */
+  declare bufferBytes?: number;
   #content: unknown;
   #isCopied = false;
 
@@ -59,12 +62,14 @@ export class Delivery {
     this.#content = isShared(content) ? content : copyOf(content);
     this.bytes = bytes + (reply === undefined ? OVERHEAD_BYTES.message : OVERHEAD_BYTES.call);
     if (content instanceof Uint8Array) this.bytes += BYTE_ARRAY_BYTES;
+    else if (typeof content === "string") this.bytes += wideTextBytes(content);
     this.from = from;
     this.strictKey = strictKey;
     this.reply = reply;
     this.chain = chain;
     this.trace = trace;
     this.origin = origin;
+    if (bytes >= LONG_BUFFER && reply === undefined) noteBuffers(this, content);
   }
 
   /** Creates a delivery for several receivers. An unshareable message is queued once, and copied as each handler starts. */
@@ -75,6 +80,7 @@ export class Delivery {
     // In both cases the content is a view into a frame's buffer, which does not live long enough.
     delivery.#content = content instanceof Value ? queuedCopierOf(content) : copyOf(content);
     if (content instanceof Uint8Array) delivery.bytes += BYTE_ARRAY_BYTES;
+    if (bytes >= LONG_BUFFER) noteBuffers(delivery, content);
     delivery.#isCopied = true;
     return delivery;
   }
@@ -91,6 +97,14 @@ export class Delivery {
     if (!this.#isCopied) return content;
     return content instanceof Uint8Array ? copyOf(content) : (content as Copier).copy();
   }
+}
+
+function noteBuffers(delivery: Delivery, content: unknown): void {
+  const found = { bufferBytes: content instanceof Uint8Array ? content.length : 0 };
+  // A value that decodes to more than twice its size has many parts, so a search would take long and gain little.
+  if (content instanceof Value && content.decodedBytes < 2 * content.size)
+    memoryOfEncoded(content.bytes, found);
+  if (found.bufferBytes > 0) delivery.bufferBytes = found.bufferBytes;
 }
 
 export function originOf(node: NodeId, mark: RouteMark | undefined): Origin | undefined {

@@ -8,6 +8,8 @@ import { deferred } from "../waiting/waits.ts";
 export interface QueuedEvent<T> {
   readonly event: T;
   readonly bytes: number;
+  /** The part of that outside the heap. */
+  readonly bufferBytes?: number | undefined;
   /** The number of reader queues that hold this event. */
   readers: number;
 }
@@ -57,7 +59,7 @@ export class WatchBudget extends EvictingBudget {
   /** Ends the oldest of the `longQueues` first, so that a stuck reader does not cost another its burst. */
   override makeRoom(): void {
     for (const [reader, isLong] of this.longQueues) {
-      if (isLong() && this.used <= this.forLongQueue) break;
+      if (isLong() && this.allows(this.used)) break;
       this.longQueues.delete(reader);
       if (isLong()) reader.evict();
     }
@@ -71,14 +73,17 @@ export class WatchBudget extends EvictingBudget {
   }
 
   hold(queued: QueuedEvent<unknown>): void {
-    if (queued.readers === 0) this.take(queued.bytes);
     queued.readers += 1;
+    if (queued.readers > 1) return;
+    this.take(queued.bytes);
+    this.bufferBytes += queued.bufferBytes ?? 0;
   }
 
   drop(queued: QueuedEvent<unknown>): void {
     queued.readers -= 1;
     if (queued.readers > 0) return;
     this.release(queued.bytes);
+    this.bufferBytes -= queued.bufferBytes ?? 0;
     if (queued === this.#latest) this.#latest = undefined;
   }
 }

@@ -84,13 +84,6 @@ test("the `doctor` diagnostic command passes a healthy cluster without writing t
   expect(lease.isHeld()).toBe(true);
 });
 
-test("`doctor` reports the warning about a small heap as plain text", async () => {
-  await using nats = await NatsServer.start();
-  const NODE_OPTIONS = "--max-old-space-size=128 --max-semi-space-size=64";
-  const { lines } = reportOf(await rollcall(["doctor", "--json"], { NATS_URL: nats.url, NODE_OPTIONS }));
-  expect(lines).toContainEqual(expect.stringMatching(/^warn cluster: The default byte limits .* heap\.$/));
-});
-
 test("`doctor` reports once what both its probe and its node find", async () => {
   await using nats = await NatsServer.start();
   await using redis = await RedisServer.start();

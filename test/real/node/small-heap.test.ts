@@ -1,6 +1,6 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { freePort } from "../../support/network/free-port.ts";
 
 const HEAP_MIB = 96;
@@ -9,7 +9,7 @@ const HEAP_MIB = 96;
 async function run(program: string, semiSpaceMib = 16): Promise<Record<string, number>> {
   const source = `
     import { getHeapSpaceStatistics } from "node:v8";
-    import { defineObject, embeddedBus, startNode } from "rollcall";
+    import { createPubSub, defineObject, embeddedBus, startNode } from "rollcall";
     const warnings = [];
     const logger = { debug() {}, info() {}, warn: (_fields, text) => warnings.length < 10 && warnings.push(text), error() {} };
     const node = await startNode({ cluster: "small", bus: embeddedBus({ port: ${await freePort()} }), logger });
@@ -26,53 +26,59 @@ async function run(program: string, semiSpaceMib = 16): Promise<Record<string, n
   return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
 
-test("a node warns of a young generation that is larger than the old one, and names the flag", async () => {
-  const program = `report({ advised: warnings.filter((text) => text.includes("--max-semi-space-size=16")).length });`;
-  expect(await run(program, 64)).toMatchObject({ advised: 1 });
-  expect(await run(program, 16)).toMatchObject({ advised: 0 });
-});
-
-test("a mailbox drops no messages when its queued Buffers total twice the heap size", async () => {
-  const program =
-    "for (let sent = 0; sent < 400; sent += 1) node.send(stuck, Buffer.alloc(500_000)); report();";
+test.each([
+  ["Buffers", "Buffer.alloc(500_000)"],
+  ["objects with a Buffer", "{ name: 'file', content: Buffer.alloc(500_000) }"],
+])("a mailbox takes %s of twice the heap's size", async (_kind, message) => {
+  const program = `for (let sent = 0; sent < 400; sent += 1) node.send(stuck, ${message}); report();`;
   expect(await run(program)).toMatchObject({ dropped: 0 });
 });
 
-// Two strings of 88 kB fit into one of V8's pages, and leave a third of it empty.
-test.each([
-  [88_000, "in one turn", "", 0.5],
-  [88_000, "over many turns", "await turn();", 0.5],
-  [100_000, "in one turn", "", 0.55],
-  [100_000, "over many turns", "await turn();", 0.55],
-  [125_000, "in one turn", "", 0.55],
-])(
-  "a mailbox drops messages before they exhaust the heap (strings of %i bytes sent %s)",
-  async (bytes, _when, pause, leastHeap) => {
-    const { dropped, heap, pages } = await run(`
-      for (let sent = 0; sent < 3_000; sent += 1) { node.send(stuck, String(sent).padEnd(${bytes})); ${pause} }
-      report();`);
-    expect(dropped).toBeGreaterThan(2_000);
-    expect(heap).toBeGreaterThan(leastHeap);
-    expect(heap).toBeLessThan(0.8);
-    expect(pages).toBeGreaterThan(0.6);
-    // The gauge estimates the use between collections, so the result depends on when V8 collects.
-    expect(pages).toBeLessThan(0.95);
-  },
-);
+/** Each of these sets up receivers that hang, and defines `send(id, text)`. */
+const BACKLOGS = {
+  mailboxes: `
+    const workers = Array.from({ length: 100 }, () => node.spawn(hang));
+    const send = (id, text) => node.send(workers[id % 100], { text });`,
+  "mailboxes with emoji": `
+    const workers = Array.from({ length: 100 }, () => node.spawn(hang));
+    const send = (id, text) => node.send(workers[id % 100], { text: text + "🙂" });`,
+  "calls to objects": `
+    const Slow = defineObject("slow", { state: () => ({}), calls: { work: (_self, _text) => hang() } });
+    await node.host(Slow);
+    const send = (id, text) => node.object(Slow, String(id % 100), { timeoutMs: 60_000 }).work(text).catch(() => {});`,
+  "readers of topics": `
+    const pubsub = createPubSub(node);
+    globalThis.readers = Array.from({ length: 100 }, (_, id) => pubsub.messages("topic" + id));
+    const send = (id, text) => pubsub.broadcast("topic" + (id % 100), { text });`,
+};
 
-test("full mailboxes do not exhaust a heap that the application has already partly filled", async () => {
-  const { heap, kept } = await run(`
-    const own = Array.from({ length: 40 }, () => new Array(2 ** 17).fill(0));
-    for (let sent = 0; sent < 1_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); await turn(); }
-    report({ kept: own.length });`);
-  expect(kept).toBe(40);
-  expect(heap).toBeLessThan(0.85);
+// The young generation of 3 × 64 MiB is that of Node.js 24.
+describe.each(Object.entries(BACKLOGS))("a backlog in %s", (_kind, setUp) => {
+  const flood = `
+    const hang = () => new Promise(() => {});
+    ${setUp}
+    for (let id = 0; id < 5_000; id += 1) {
+      send(id, String(id).padEnd(20_000));
+      if (id % 20 === 0) await turn();
+    }`;
+  const allocate = (mib: number) =>
+    `globalThis.own = Array.from({ length: ${mib * 128} }, () => new Array(1_024).fill(0));`;
+
+  test("takes no memory that the program holds", async () => {
+    const { heap } = await run(`${allocate(56)} ${flood} report(); process.exit();`, 64);
+    expect(heap).toBeLessThan(0.85);
+  });
+
+  test("leaves room for what the program needs later", async () => {
+    const { heap } = await run(`${flood} ${allocate(38)} report(); process.exit();`, 64);
+    expect(heap).toBeLessThan(0.85);
+  });
 });
 
 test.each([
   [1, 0.4],
-  [10, 0.6],
-  [200, 0.85],
+  [10, 0.5],
+  [200, 0.5],
 ])("%i stuck handlers neither fill the heap nor cost another process its burst", async (count, mostHeap) => {
   const { full, handled, dropped } = await run(`
     const flooded = Array.from({ length: ${count} }, () => node.spawn(() => new Promise(() => {})));

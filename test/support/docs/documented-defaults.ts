@@ -1,4 +1,4 @@
-import { getHeapStatistics } from "node:v8";
+import { usableHeapBytes } from "../../../src/kernel/memory/process-memory.ts";
 
 const UNITS: ReadonlyMap<string, number> = new Map([
   ["", 1],
@@ -17,9 +17,6 @@ export function defaultsIn(text: string): Record<string, number> {
       name,
       Number(digits.replaceAll(",", "")) * (UNITS.get(unit) ?? Number.NaN),
     ]),
-    ...[...shares].map(([, name, parts]) => [
-      name,
-      Math.floor(getHeapStatistics().heap_size_limit / Number(parts)),
-    ]),
+    ...[...shares].map(([, name, parts]) => [name, Math.floor(usableHeapBytes() / Number(parts))]),
   ]);
 }

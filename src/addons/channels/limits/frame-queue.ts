@@ -1,3 +1,4 @@
+import { usableHeapBytes } from "../../../kernel/memory/process-memory.ts";
 import type { Cancel } from "../../../kernel/time/clock.ts";
 import { monotonicMs, systemClock } from "../clock-and-random.ts";
 import { countValues, type Header, type Incoming } from "../protocol/frame-scan.ts";
@@ -15,7 +16,7 @@ const CLIENT_WAIT_MS = 9_700;
 const QUEUE = {
   ownBytes: 512 * 1024,
   maxBytes: 16 * 2 ** 20,
-  nodeBytes: 64 * 2 ** 20,
+  nodeBytes: Math.min(64 * 2 ** 20, usableHeapBytes() / 8),
   entryBytes: 256,
 } as const;
 /** A pause hides the heartbeats and the close of Rollcall's client. */

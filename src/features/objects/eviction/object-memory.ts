@@ -323,9 +323,9 @@ export class ObjectMemory {
       this.#retryLater();
   }
 
-  /** True if evictable objects exceed a default's share. Other code may then make memory short while no object changes. */
+  /** True if evictable objects exceed what a default guarantees. Other code may then make memory short while no object changes. */
   #hasGrown(): boolean {
-    return this.#budget.used > this.#budget.bytes && this.#budget.evictableBytes() > 0;
+    return this.#budget.used > this.#budget.guaranteed && this.#budget.evictableBytes() > 0;
   }
 
   #retryLater(): void {

@@ -16,7 +16,6 @@ import {
   OldGeneration,
   oldGenerationCeiling,
   oldGenerationLimit,
-  smallHeapWarning,
 } from "../../../../src/kernel/memory/process-memory.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { parseOptions } from "../../../../src/node/options.ts";
@@ -58,7 +57,7 @@ class ScriptedMemory implements MemorySource {
 
 describe("estimating memory pressure", () => {
   function setUp() {
-    const [memory, budget] = [new ScriptedMemory(), { used: 0, bytes: 0 }];
+    const [memory, budget] = [new ScriptedMemory(), { used: 0 }];
     const gauge = new MemoryGauge(memory);
     gauge.track(budget);
     return { budget, gauge, memory };
@@ -201,17 +200,6 @@ test.each(["=12.5", " 12.5"])("joins count on the share of --max-old-space-size-
 });
 
 test.each([
-  ["a small heap of Node.js 24", "--max-old-space-size=96", 288, true],
-  ["that heap with the advised flag", "--max-old-space-size=96 --max-semi-space-size=16", 144, false],
-  ["a larger heap of Node.js 24", "--max-old-space-size=256", 448, false],
-  ["a tiny heap of Node.js 20", "--max-old-space-size=32", 80, false],
-  ["a heap that V8 has sized", "", 4_288, false],
-  ["a heap whose total is set", "--max-heap-size=256", 256, false],
-])("the warning of a large young generation, for %s", (_label, flags, heapMib, warns) => {
-  expect(smallHeapWarning(heapMib * MIB, flags) !== undefined).toBe(warns);
-});
-
-test.each([
   ["cgroup v2", "anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
   ["cgroup v1", "cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
 ])("a container's memory usage excludes the file cache (%s)", (_label, text, bytes) => {
@@ -269,89 +257,128 @@ async function start(limit: string, limits: NodeOptions["limits"] = {}, other = 
   return { memory, node, shells };
 }
 
-describe.each([
+const callsToNoHost: Filler = (node) => () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT);
+
+async function startFilling(limit: string, filler: Filler, limits?: NodeOptions["limits"]) {
+  const { memory, node, shells } = await start(limit, limits);
+  const add = filler(node);
+  let added = 0;
+  const refusalsOf = async (count: number) => {
+    const refusals = new Set<string>();
+    for (const end = added + count; added < end; added += 1) {
+      Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
+      await shells.run(1);
+    }
+    await shells.run(50);
+    return [...refusals];
+  };
+  return { memory, refusalsOf };
+}
+
+type Filled = [limit: string, what: string, filler: Filler];
+const MAILBOXES: Filled[] = [
   ["mailboxBytes", "calls to a process", callsToProcess],
   ["mailboxBytes", "calls to an object", callsToObject],
+];
+const QUEUES: Filled[] = [
   ["inboundBytes", "calls to a process", callsToProcess],
-  [
-    "pendingBytes",
-    "calls to an object that no node hosts",
-    (node) => () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT),
-  ],
+  ["inboundBytes", "calls to an object", callsToObject],
+  ["pendingBytes", "calls to an object that no node hosts", callsToNoHost],
+];
+const TABLES: Filled[] = [
   ["tableBytes", "registered names", names],
   ["objectBytes", "objects without a store", objects],
-] as const satisfies [string, string, Filler][])("the %s limit on %s", (limit, _what, filler: Filler) => {
-  async function setUp(limits?: NodeOptions["limits"]) {
-    const { memory, node, shells } = await start(limit, limits);
-    const add = filler(node);
-    let added = 0;
-    const refusalsOf = async (count: number) => {
-      const refusals = new Set<string>();
-      for (const end = added + count; added < end; added += 1) {
-        Promise.resolve(add(added)).catch((error) => refusals.add(error.limit));
-        await shells.run(1);
-      }
-      await shells.run(50);
-      return [...refusals];
-    };
-    return { memory, refusalsOf };
-  }
+];
 
-  test("by default, the limit is enforced only while memory is low", async () => {
-    const { memory, refusalsOf } = await setUp();
-    memory.collect(0.6);
-    expect(await refusalsOf(100)).toEqual([]);
-    memory.collect(0.78);
-    expect(await refusalsOf(2)).toEqual([limit]);
+test.each([...MAILBOXES, ...QUEUES])(
+  "the default %s for %s stops at its share",
+  async (limit, _what, filler) => {
+    const { refusalsOf } = await startFilling(limit, filler);
+    expect(await refusalsOf(10)).toEqual([]);
+    expect(await refusalsOf(28)).toEqual([limit]);
+  },
+);
+
+test.each(TABLES)("the default %s for %s grows until memory is full", async (limit, _what, filler) => {
+  const { memory, refusalsOf } = await startFilling(limit, filler);
+  memory.collect(0.6);
+  expect(await refusalsOf(100)).toEqual([]);
+  memory.collect(0.78);
+  expect(await refusalsOf(2)).toEqual([limit]);
+});
+
+test.each([...QUEUES, ...TABLES])(
+  "the default %s for %s allows only what is free",
+  async (limit, _what, filler) => {
+    const { memory, refusalsOf } = await startFilling(limit, filler);
+    memory.collect(0.9);
+    expect(await refusalsOf(6)).toContain(limit);
     memory.collect(0.6);
     expect(await refusalsOf(2)).toEqual([]);
-  });
+  },
+);
 
-  test("by default, a small amount of data is accepted even when memory is low", async () => {
-    const { memory, refusalsOf } = await setUp();
+test.each([...MAILBOXES, ...QUEUES, ...TABLES])(
+  "a given %s for %s ignores the free memory",
+  async (limit, _what, filler) => {
+    const { memory, refusalsOf } = await startFilling(limit, filler, { [limit]: 100_000 });
     memory.collect(0.9);
     expect(await refusalsOf(8)).toEqual([]);
+    memory.collect(0.1);
     expect(await refusalsOf(30)).toEqual([limit]);
-  });
+  },
+);
 
-  test("a limit set by the user is enforced even when memory is plentiful", async () => {
-    const { refusalsOf } = await setUp({ [limit]: 100_000 });
-    expect(await refusalsOf(38)).toEqual([limit]);
-  });
+test("small work goes on in full memory", async () => {
+  const { memory, node, shells } = await start("inboundBytes", {}, "tableBytes");
+  memory.collect(0.9);
+  await shells.until(
+    node.names.register(
+      "status",
+      node.spawn(() => "answer"),
+    ),
+  );
+  expect(await shells.until(node.call({ name: "status" }, "question"))).toBe("answer");
 });
 
 test("a slow process's full mailbox does not block messages to a fast process", async () => {
-  const { memory, node, shells } = await start("inboundBytes");
+  const { node, shells } = await start("inboundBytes");
   const [stuck, quick] = [node.spawn(() => NEVER), node.spawn(() => "answer")];
   for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
-  memory.collect(0.68);
-  node.send(stuck, TEXT);
-  expect(node.stats().messages.mailboxFull).toBe(1);
+  expect(node.stats().messages.mailboxFull).toBeGreaterThan(75);
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("joining a group is refused while a mailbox backlog leaves the node low on memory", async () => {
-  const { memory, node } = await start("inboundBytes", {}, "tableBytes");
-  const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
+test("a mailbox takes a burst while memory is nearly full, if the burst fits", async () => {
+  const { memory, node } = await start("inboundBytes");
   const stuck = node.spawn(() => NEVER);
-  for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
-  for (let joined = 0; joined < 3; joined += 1) join();
-  memory.collect(0.8);
-  expect(join).toThrow(/tableBytes/);
-  stuck.exit();
-  expect(join).not.toThrow();
+  memory.collect(0.74);
+  for (let sent = 0; sent < 12; sent += 1) node.send(stuck, TEXT);
+  expect(node.stats().messages.mailboxFull).toBe(0);
+});
+
+test.each([
+  ["a text", (text: string) => text],
+  ["an object", (text: string) => ({ text })],
+  ["a list", (text: string) => [text]],
+  ["an object with a Date", (text: string) => ({ text, at: new Date(0) })],
+])("%s with one emoji counts two bytes for each character", async (_what, wrap) => {
+  const { node } = await start("inboundBytes");
+  node.send(
+    node.spawn(() => NEVER),
+    wrap(`${TEXT}🙂`),
+  );
+  expect(node.stats().inboundBytes).toBeGreaterThan(2 * TEXT.length);
 });
 
 test("a flood of name registrations is refused early enough to leave memory for calls", async () => {
-  const { memory, node, shells } = await start("pendingBytes");
+  const { node, shells } = await start("pendingBytes");
   const holder = node.spawn(() => "answer");
   const register = (index: number) =>
     node.names.register(`${index}`, holder, { meta: TEXT }).catch((error) => error.limit);
   const burst = Array.from({ length: 1_200 }, (_, index) => register(index));
-  memory.collect(0.65);
-  const [refused, called] = [register(-1), node.call(holder, TEXT)];
-  expect(await shells.until(Promise.all([refused, called]))).toEqual(["pendingBytes", "answer"]);
-  expect(await shells.until(Promise.all(burst))).not.toContain("pendingBytes");
+  expect(await shells.until(node.call(holder, "question"))).toBe("answer");
+  expect(await shells.until(Promise.all(burst))).toContain("pendingBytes");
 });
 
 test("by default, idle objects are evicted only while memory is low", async () => {
@@ -369,7 +396,7 @@ test("idle objects are evicted to make room for mailbox messages", async () => {
   node.host(Note, { store: memoryObjects() });
   for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());
   await shells.run(100);
-  memory.collect(0.8);
+  memory.collect(0.75);
   const stuck = node.spawn(() => NEVER);
   for (let sent = 0; sent < 12; sent += 1) node.send(stuck, TEXT);
   expect(node.stats().messages.mailboxFull).toBe(0);
@@ -377,14 +404,15 @@ test("idle objects are evicted to make room for mailbox messages", async () => {
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 
-test("by default, a slow watcher loses queued events only while memory is low", async () => {
+test.each([
+  ["keeps its events within its share", 4, 0.6, "joined"],
+  ["loses its events beyond its share", 100, 0.1, "resync"],
+  ["loses its events in full memory", 4, 0.8, "resync"],
+])("by default, a slow watcher %s", async (_what, count, heap, kind) => {
   const { memory, node, shells } = await start("watchBytes");
   const events = node.groups.watch("readers")[Symbol.asyncIterator]();
   await shells.until(events.next());
-  const join = () => node.groups.join("readers", node.spawn(), { meta: TEXT });
-  for (let joined = 0; joined < 100; joined += 1) join();
-  expect((await shells.until(events.next())).value?.kind).toBe("joined");
-  memory.collect(0.8);
-  join();
-  expect((await shells.until(events.next())).value?.kind).toBe("resync");
+  memory.collect(heap);
+  for (let joined = 0; joined < count; joined += 1) node.groups.join("readers", node.spawn(), { meta: TEXT });
+  expect((await shells.until(events.next())).value?.kind).toBe(kind);
 });

@@ -108,7 +108,7 @@ export class TurnBacklog {
     const { limits, memory } = this.#cluster.core;
     const turns = this.#turns;
     if (turns.length + saving >= limits.mailbox) return [FULL, "mailbox", limits.mailbox];
-    if (turns.bytes > 0 && !memory.mailbox.allows(turns.bytes + bytes))
+    if (turns.bytes > 0 && turns.bytes + bytes > memory.mailbox.bytes)
       return [FULL, "mailboxBytes", memory.mailbox.bytes];
     if (renewalMs === undefined) return undefined;
     const waitedMs = this.#waitedMs(turns.find(({ caller }) => caller !== undefined));

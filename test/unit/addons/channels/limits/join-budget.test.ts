@@ -38,6 +38,10 @@ function budgetAfterCollection(fraction: number) {
   return budget;
 }
 
+function budgetWithHeap(bytes: number) {
+  return Object.defineProperty(budgetAfterCollection(0), "bytes", { value: bytes });
+}
+
 test.each([
   ["refused", "notes:1", () => false, {}],
   ["failed", "notes:1", () => Promise.reject(new Error("no database")), {}],
@@ -141,7 +145,7 @@ test.each([
 ])(
   "in a heap of %i MiB that parameters have filled to %s, more are admitted: %s",
   (heapMib, share, hasRoom) => {
-    const budget = Object.assign(budgetAfterCollection(0), { bytes: heapMib * 2 ** 20 });
+    const budget = budgetWithHeap(heapMib * 2 ** 20);
     fill(budget, share);
     expect(budget.hasRoom(1_000, undefined)).toBe(hasRoom);
   },
@@ -155,7 +159,7 @@ test.each([
   "a small heap admits joins of %i bytes until it is nearly full, while parameters take %s of it",
   (bytes, paramsShare) => {
     const hasRoom = [0.91, 0.93].map((share) => {
-      const budget = Object.assign(budgetAfterCollection(0), { bytes: 128 * 2 ** 20 });
+      const budget = budgetWithHeap(128 * 2 ** 20);
       budget.used = paramsShare * budget.bytes;
       budget.parts = 10_000;
       report(budget, share);
@@ -166,7 +170,7 @@ test.each([
 );
 
 test("large joins leave 6 MiB of a small heap to small ones", () => {
-  const budget = Object.assign(budgetAfterCollection(0), { bytes: 96 * 2 ** 20 });
+  const budget = budgetWithHeap(96 * 2 ** 20);
   fill(budget, 0.73);
   expect([budget.hasRoom(8_000, undefined), budget.hasRoom(1_000, undefined)]).toEqual([false, true]);
 });

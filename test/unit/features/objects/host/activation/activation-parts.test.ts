@@ -167,7 +167,7 @@ test("an object's state versions are ordered first by ownership epoch, then by n
 
 test("an object's mailbox refuses calls beyond its byte limit or its call limit", () => {
   const clock = new VirtualClock();
-  const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
+  const mailboxBytes = { bytes: 100 };
   const cluster = {
     core: { clock, limits: { callMs: 5_000, mailbox: 4 }, memory: { mailbox: mailboxBytes } },
   } as unknown as Cluster;

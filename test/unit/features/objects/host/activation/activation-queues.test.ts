@@ -86,7 +86,7 @@ test("a waiting watch request is redirected when its object is abandoned", async
 
 async function setUpBusy() {
   const stage = await activate({}, recordOf(1));
-  Object.assign(stage.cluster.core, { memory: { mailbox: { allows: () => true } } });
+  Object.assign(stage.cluster.core, { memory: { mailbox: { bytes: Number.POSITIVE_INFINITY } } });
   const cluster = stage.cluster as never;
   stage.call(hang);
   const enqueue = (parts: Partial<Turn> = {}) => {

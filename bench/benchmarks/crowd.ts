@@ -1,4 +1,5 @@
-// The bottlenecks are those of deliveries.ts.
+// The bottlenecks are those of deliveries.ts. In `crowd`, Rollcall cannot pass the plain client with copies: it allocates the same
+// `ArrayBuffer` for each member, which takes most of the time of both.
 import { erlangCrowd } from "../baselines/erlang.ts";
 import { type Benchmark, type Contestant, type Part, PLACES, type Place } from "../contest.ts";
 import { sendInWindows } from "../load/sending.ts";

@@ -8,18 +8,22 @@
 //
 // Bottlenecks:
 //
-// - `socket-io-rooms`, `socket-io-all`: processor time of the servers, and of the clients if there are any.
+// - `socket-io-rooms`: processor time of the servers.
+// - `socket-io-all`: one system call for each client, with every adapter. Rollcall's also sends each server a numbered frame of
+//   its own, which that server acknowledges, where the others publish once.
 // - `socket-io-bursts`: system calls. Rollcall's adapter writes a socket's queued packets with one, and the others with one for
 //   each.
 // - `socket-io-fetch`: one round trip to the room's server.
 // - `socket-io-joins`: announcing each change to three servers. For the plain Redis adapter and the Streams adapter, a join is
 //   local.
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import type { Socket } from "socket.io";
 import { answer, ask } from "../channels/requests.ts";
-import type { Benchmark, Contestant, Part, Place } from "../contest.ts";
+import type { Benchmark, Contestant, Findings, Part, Place } from "../contest.ts";
 import { Arrivals, until } from "../measuring/arrivals.ts";
-import { oneByOne } from "../measuring/latency.ts";
+import { processorMs, processorMsOf } from "../measuring/event-loop.ts";
+import { oneByOne, P99 } from "../measuring/latency.ts";
+import { percentile } from "../results/statistics.ts";
 import type { AdapterKind } from "../socket-io/adapters.ts";
 import type { BenchServer } from "../socket-io/server.ts";
 
@@ -30,6 +34,8 @@ const ROOM_SIZE = 2;
 /** On each server, in the row of emits to everybody. */
 const WEB_SOCKETS = { full: 25, quick: 2 } as const;
 const PER_TURN = 100;
+/** Low enough that an emit has usually reached all clients before the next one. */
+const STEADY_PER_SECOND = 100;
 /** Receivers report their progress after this many emits. */
 const REPORT_EVERY = 1_000;
 /** How many emits the sender may be ahead of the slowest receiver. The Streams adapter keeps only 10,000. */
@@ -37,6 +43,9 @@ const AHEAD = 4_000;
 /** In the row of joins: the sockets, and how many joins later a room is left. */
 const CHURN = { sockets: 10, rooms: 1_000 } as const;
 const MESSAGE = { user: "ann", sentAt: 1_700_000_000_000, text: "a".repeat(100) };
+const SENT_AT = /"sentAt":(\d+)/;
+
+export const LATENCY = "median latency, µs";
 
 const REDIS = "over ioredis, with one write per turn";
 const ADAPTERS: Readonly<Record<AdapterKind, readonly [name: string, does: string]>> = {
@@ -73,7 +82,8 @@ function contestant(row: string, kind: AdapterKind, workload: Workload): Contest
     async open(place) {
       const subject = `${row}.${kind}`;
       const hostOf = (index: number): number => (kind === "memory" ? 0 : index);
-      if (place.index > lastServer(place)) return webSocketClients({ place, subject, hostOf });
+      if (place.index > lastServer(place))
+        return webSocketClients({ place, subject, hostOf }, workload === steadyEmits);
       if (kind === "memory" && place.index > 0) return IDLE;
       // Loaded late, because the workers of all other rows import this file too.
       const { BenchServer } = await import("../socket-io/server.ts");
@@ -152,32 +162,86 @@ function emits(to: number): Workload {
   };
 }
 
-const emitsToAll =
-  (perTurn: number): Workload =>
-  async ({ place, server, subject }) => {
-    const port = await server.listen();
-    answer(place, `${subject}.port.${place.index}`, () => port);
-    let sent = 0;
-    return {
-      async send({ items }) {
-        for (let item = 1; item <= items; item += 1) {
-          server.io.emit("message", MESSAGE);
-          sent += 1;
-          if (item % perTurn === 0) await nextTurn();
-          if (item % AHEAD === 0 || item === items) await ask(place, `${subject}.received`, sent);
-        }
-      },
-    };
-  };
+async function serveClients({ place, server, subject }: Site): Promise<void> {
+  const port = await server.listen();
+  answer(place, `${subject}.port.${place.index}`, () => port);
+}
 
-/** The clients of `emitsToAll`, in the place after the servers. */
-async function webSocketClients({ hostOf, place, subject }: Omit<Site, "server">): Promise<Part> {
+/**
+ * Emits at a fixed rate. In a loop at full speed, an adapter that delivers later gets its work in clumps, which cost less than single
+ * emits do.
+ */
+const steadyEmits: Workload = async (site) => {
+  const { place, server, subject } = site;
+  await serveClients(site);
+  answer(place, `${subject}.processorMs.${place.index}`, processorMs);
+  const serversMs = async (): Promise<number> => {
+    const servers = Array.from({ length: lastServer(place) + 1 }, (_, index) => index);
+    const each = servers.map((index) => ask<number>(place, `${subject}.processorMs.${index}`));
+    return (await Promise.all(each)).reduce((sum, ms) => sum + ms);
+  };
+  let sent = 0;
+  return {
+    async send({ items, number }) {
+      const before = { serversMs: await serversMs(), brokersMs: processorMsOf(place.serverPids) };
+      const beganMs = performance.now();
+      for (let item = 0; item < items; item += 1) {
+        const waitMs = beganMs + (item * 1_000) / STEADY_PER_SECOND - performance.now();
+        // The warm-up is not paced, so that it can be long enough for the compiler.
+        await (number === 0 ? nextTurn() : sleep(Math.max(0, waitMs)));
+        server.io.emit("message", { ...MESSAGE, sentAt: nowMicroseconds() });
+      }
+      sent += items;
+      const latencies = await ask<Findings["extras"]>(place, `${subject}.received`, sent);
+      const brokersUs = ((processorMsOf(place.serverPids) - before.brokersMs) * 1_000) / items;
+      const serversUs = (((await serversMs()) - before.serversMs) * 1_000) / items;
+      return {
+        figure: serversUs + brokersUs,
+        extras: { ...latencies, "processor time of NATS and Redis, µs": brokersUs },
+      };
+    },
+  };
+};
+
+const bursts: Workload = async (site) => {
+  const { place, server, subject } = site;
+  await serveClients(site);
+  let sent = 0;
+  return {
+    async send({ items }) {
+      for (let item = 1; item <= items; item += 1) {
+        server.io.emit("message", MESSAGE);
+        sent += 1;
+        if (item % PER_TURN === 0) await nextTurn();
+        if (item % AHEAD === 0 || item === items) await ask(place, `${subject}.received`, sent);
+      }
+    },
+  };
+};
+
+/** The same in every process of the machine. */
+const nowMicroseconds = (): number => Number(process.hrtime.bigint() / 1_000n);
+
+/** The clients of `steadyEmits` and `bursts`, in the place after the servers. */
+async function webSocketClients(
+  { hostOf, place, subject }: Omit<Site, "server">,
+  isTimed: boolean,
+): Promise<Part> {
   const { Crowd, PROTOCOLS } = await import("../channels/crowd.ts");
   const servers = lastServer(place) + 1;
   const each = WEB_SOCKETS[place.quick ? "quick" : "full"];
   let frames = 0;
-  const crowd = place.keep(new Crowd(PROTOCOLS.plain, () => (frames += 1)));
-  answer<number>(place, `${subject}.received`, (sent) => until(() => frames === sent * servers * each));
+  const tookUs: number[] = [];
+  const crowd = new Crowd(PROTOCOLS.plain, (_bytes, frame) => {
+    frames += 1;
+    if (isTimed) tookUs.push(nowMicroseconds() - Number(SENT_AT.exec(frame.toString())?.[1]));
+  });
+  place.keep(crowd);
+  answer<number>(place, `${subject}.received`, async (sent) => {
+    await until(() => frames === sent * servers * each);
+    const all = tookUs.splice(0);
+    return isTimed ? { [LATENCY]: percentile(all, 0.5), [P99]: percentile(all, 0.99) } : undefined;
+  });
   for (let server = 0; server < servers; server += 1)
     await crowd.connect(await ask(place, `${subject}.port.${hostOf(server)}`), each);
   return IDLE;
@@ -249,7 +313,7 @@ function row(
 }
 
 const EMITS = { unit: "emits a second", better: "more" } as const;
-const TO_ALL = { items: { full: 1_500, quick: 20 }, places: SERVERS + 1, quickPlaces: QUICK_SERVERS + 1 };
+const WITH_CLIENTS = { places: SERVERS + 1, quickPlaces: QUICK_SERVERS + 1 };
 const PACING = `${PER_TURN} in a turn, and at most ${AHEAD} ahead of the slowest receiver`;
 
 export const socketIoRows: readonly Benchmark[] = [
@@ -264,21 +328,27 @@ export const socketIoRows: readonly Benchmark[] = [
   ),
   row(
     {
-      ...EMITS,
-      ...TO_ALL,
+      ...WITH_CLIENTS,
       name: "socket-io-all",
-      what: `the emits of socket-io-rooms to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, one in a turn. The clients are in a further process, and only count frames`,
+      what: `the emits of socket-io-rooms to everybody, with ${WEB_SOCKETS.full} WebSockets on each of ${SERVERS} servers, ${STEADY_PER_SECOND} a second. The clients are in a further process. The processor time is that of the servers, NATS and Redis, and a latency lasts from the emit until one client has it`,
+      unit: "µs of processor time per emit",
+      better: "less",
+      items: { full: 100, quick: 4 },
+      warmUpFactor: 8,
+      rounds: 4,
     },
-    emitsToAll(1),
+    steadyEmits,
+    [],
   ),
   row(
     {
       ...EMITS,
-      ...TO_ALL,
+      ...WITH_CLIENTS,
       name: "socket-io-bursts",
-      what: `as socket-io-all, but with ${PER_TURN} emits in a turn`,
+      what: `as socket-io-all, but at full speed, with ${PER_TURN} emits in a turn`,
+      items: { full: 1_500, quick: 20 },
     },
-    emitsToAll(PER_TURN),
+    bursts,
   ),
   row(
     {

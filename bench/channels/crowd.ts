@@ -52,11 +52,11 @@ export const PROTOCOLS: Readonly<Record<ServerKind, Protocol>> = {
 /** WebSocket clients that do not decode messages, so that they cost the same for every contestant. */
 export class Crowd implements AsyncDisposable {
   readonly #protocol: Protocol;
-  readonly #onMessage: (bytes: number) => void;
+  readonly #onMessage: (bytes: number, frame: Buffer) => void;
   readonly #sockets: WebSocket[] = [];
   readonly #heartbeats: NodeJS.Timeout;
 
-  constructor(protocol: Protocol, onMessage: (bytes: number) => void) {
+  constructor(protocol: Protocol, onMessage: (bytes: number, frame: Buffer) => void) {
     this.#protocol = protocol;
     this.#onMessage = onMessage;
     const { heartbeat } = protocol;
@@ -91,7 +91,7 @@ export class Crowd implements AsyncDisposable {
         if (!hasJoined) {
           hasJoined = join(socket, data.toString());
           if (hasJoined) resolve();
-        } else if (data.length >= MIN_MESSAGE_BYTES) this.#onMessage(data.length);
+        } else if (data.length >= MIN_MESSAGE_BYTES) this.#onMessage(data.length, data);
         // Socket.IO's ping is 2, and its pong is 3.
         else if (data.length === 1) socket.send("3");
       });

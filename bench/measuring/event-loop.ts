@@ -1,3 +1,5 @@
+import { readdirSync, readFileSync } from "node:fs";
+
 const EVERY_MS = 1;
 
 export interface LoopWatch {
@@ -35,4 +37,14 @@ function wallMs(): number {
 export function processorMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1_000;
+}
+
+/** Of the living threads of other processes. Only Linux tells it, and elsewhere it is 0. */
+export function processorMsOf(pids: readonly number[]): number {
+  if (process.platform !== "linux") return 0;
+  let nanoseconds = 0;
+  for (const pid of pids)
+    for (const thread of readdirSync(`/proc/${pid}/task`))
+      nanoseconds += Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8"), 10);
+  return nanoseconds / 1e6;
 }

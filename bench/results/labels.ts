@@ -2,10 +2,11 @@
 import { ERLANG_GLOBAL } from "../baselines/erlang.ts";
 import { EFFECT, EFFECT_TUNED, STRICT_OBJECTS, STRICT_OBJECTS_TUNED } from "../benchmarks/effect.ts";
 import { HEAP, NEW_CONNECTION, TAKEOVER } from "../benchmarks/gateways.ts";
+import { LATENCY } from "../benchmarks/socket-io.ts";
 import { P99 } from "../measuring/latency.ts";
 import { LONGEST_READ } from "../services/signals.ts";
 
-/** Stands for the best of a benchmark's `rivals`. */
+/** Stands for the best of a benchmark's `rivals`. For a further figure, it is the reference with the lowest. */
 export const BEST_RIVAL = Symbol("best rival");
 
 /** Selects one median of a report. */
@@ -150,10 +151,12 @@ export const TABLES: Readonly<Record<string, Table>> = {
   },
   socketIo: {
     kind: "named ratio",
-    headings: ["emits a second", "Rollcall", "compared with", "its figure", "ratio"],
+    headings: ["what is measured", "Rollcall", "compared with", "its figure", "ratio"],
     lines: [
-      beside("one emit in each turn of the event loop", "socket-io-all", BEST_RIVAL),
-      beside("bursts of 100 emits", "socket-io-bursts", BEST_RIVAL),
+      beside("single emits: processor time of each, µs", "socket-io-all", BEST_RIVAL),
+      beside("single emits: latency, median µs", "socket-io-all", BEST_RIVAL, LATENCY),
+      beside("single emits: latency, p99 µs", "socket-io-all", BEST_RIVAL, P99),
+      beside("bursts of 100 at full speed: emits a second", "socket-io-bursts", BEST_RIVAL),
     ],
   },
 };

@@ -75,16 +75,23 @@ function cellsOf(kind: Table["kind"], [label, ...sources]: Line, rows: readonly 
 
 function findFigure({ benchmark, reference, extra }: Source, rows: readonly Row[]): Figure | undefined {
   const row = rows.find(({ name }) => name === benchmark);
-  const outcome = row && findOutcome(row, reference);
+  const outcome = row && findOutcome(row, reference, extra);
   if (row === undefined || outcome === undefined) return undefined;
   const summary = extra === undefined ? outcome.figure : outcome.extras[extra];
   const better = extra === undefined ? row.better : "less";
   return summary && { contestant: outcome.name, median: summary.median, better };
 }
 
-function findOutcome({ ours, references }: Row, reference: Source["reference"]): Outcome | undefined {
+function findOutcome(
+  { ours, references }: Row,
+  reference: Source["reference"],
+  extra?: string,
+): Outcome | undefined {
   if (reference === undefined) return ours;
-  return reference === BEST_RIVAL ? references[0] : references.find(({ name }) => name === reference);
+  if (reference !== BEST_RIVAL) return references.find(({ name }) => name === reference);
+  if (extra === undefined) return references[0];
+  const medianOf = ({ extras }: Outcome): number => extras[extra]?.median ?? Number.POSITIVE_INFINITY;
+  return [...references].sort((a, b) => medianOf(a) - medianOf(b))[0];
 }
 
 function figureCell(figure: Figure | undefined): string {

@@ -79,7 +79,8 @@ test.each([
   ["a higher rate is plain", "strict-64", { redlock: 150 }, "300 | `redlock` | 150 | 2.0"],
   ["a longer time is bold", "strict", { redlock: 150 }, "300 | `redlock` | 150 | **2.0**"],
   ["a tie is plain", "strict", { redlock: 299 }, "300 | `redlock` | 300 | 1.0"],
-  ["the best rival is named", "socket-io-all", { best: 200, next: 100 }, "300 | best | 200 | 1.5"],
+  ["the best rival is named", "socket-io-bursts", { best: 200, next: 100 }, "300 | best | 200 | 1.5"],
+  ["a further figure has its own best rival", "socket-io-all", { a: 200, b: 100 }, "400 | b | 200 | **2.0**"],
   ["a missing reference has no figure", "register", {}, "register a name, median µs | 300 | – | –"],
 ])("on the users' page, %s", (_, name, references, cells) => {
   expect(pageOf(reportOf(name, 300, references))).toContain(`| ${cells} |`);

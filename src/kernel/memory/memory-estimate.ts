@@ -1,4 +1,5 @@
 import { Buffer, isAscii } from "node:buffer";
+import { IS_BUN } from "../environment/runtime.ts";
 import { HEADER_BYTES, readLength } from "../values/msgpack.ts";
 
 /** Sizes in V8, in bytes: a property or array item, and the header of a string, of an object or array, and of a buffer. */
@@ -13,6 +14,11 @@ const LONG_STRING = 64;
 /** Shorter Buffers count as if they were on the heap, which spares small messages the bookkeeping. */
 export const LONG_BUFFER = 4_096;
 
+/** The part of a Buffer, typed array or `ArrayBuffer` that counts as lying outside the heap. */
+export function bufferBytesOf({ byteLength }: { readonly byteLength: number }): number {
+  return byteLength < LONG_BUFFER ? 0 : byteLength;
+}
+
 /** For shorter strings of a message, the check would be a large part of the time to decode them. */
 const LONG_TEXT = 256;
 
@@ -21,16 +27,14 @@ const WIDE_CHARACTER = /[\u0100-\uffff]/;
 
 /** What a string takes beyond its size in UTF-8. One emoji or typographic quote makes V8 use two bytes for every character. */
 export function wideTextBytes(text: string): number {
-  if (text.length < LONG_TEXT || !WIDE_CHARACTER.test(text)) return 0;
+  // Bun would read all of the string to reject it, and counts its bytes much faster.
+  if (text.length < LONG_TEXT || (IS_BUN && Buffer.byteLength(text) === text.length)) return 0;
+  if (!WIDE_CHARACTER.test(text)) return 0;
   return Math.max(0, 2 * text.length - Buffer.byteLength(text));
 }
 
-/**
- * Estimates the heap size of an encoded value and its decoded form, which can be 60 times as large. Accepts malformed bytes.
- *
- * @param found receives the part of the result that lies in long Buffers
- */
-export function memoryOfEncoded(bytes: Uint8Array, found?: { bufferBytes: number }): number {
+/** Estimates the heap size of an encoded value and its decoded form, which can be 60 times as large. Accepts malformed bytes. */
+export function memoryOfEncoded(bytes: Uint8Array): number {
   let memory = BUFFER + OBJECT;
   for (let position = 0; position < bytes.length; memory += SLOT) {
     const token = bytes[position] as number;
@@ -46,7 +50,6 @@ export function memoryOfEncoded(bytes: Uint8Array, found?: { bufferBytes: number
       const start = position + head;
       const isWide = !isBuffer && length >= LONG_STRING && !isAscii(bytes.subarray(start, start + length));
       memory += (isBuffer ? BUFFER : STRING) + (isWide ? 2 * length : length);
-      if (found !== undefined && isBuffer && length >= LONG_BUFFER) found.bufferBytes += length;
       position += length;
     } else if (head >= 4) memory += STRING;
     position += head;

@@ -1,7 +1,7 @@
 import { Buffer } from "node:buffer";
 import { EMPTY } from "../collections/appended.ts";
 import { MalformedError } from "../errors/malformed.ts";
-import { wideTextBytes } from "../memory/memory-estimate.ts";
+import { bufferBytesOf, wideTextBytes } from "../memory/memory-estimate.ts";
 import { TupleWriter } from "./tuple-writer.ts";
 import { copyBytes, isBytes, isMarked, MAX_TREE_BUFFER } from "./value-bytes.ts";
 import { MAX_DEPTH, type ValueWalk } from "./value-walk.ts";
@@ -138,7 +138,7 @@ export class TreeEncoder {
 export function finishTree(
   tree: unknown,
   packed: Uint8Array,
-  found: { frozen: boolean; objectBytes: number } | undefined,
+  found: { frozen: boolean; objectBytes: number; bufferBytes?: number } | undefined,
   freezes: boolean,
   depth = 0,
 ): unknown {
@@ -147,6 +147,7 @@ export function finishTree(
     if (found !== undefined) {
       found.frozen = false;
       found.objectBytes += MEMORY_BYTES.byteArray;
+      if (found.bufferBytes !== undefined) found.bufferBytes += bufferBytesOf(tree);
     }
     return copyBytes(tree, isMarked(packed, tree.byteOffset - packed.byteOffset, tree.length));
   }

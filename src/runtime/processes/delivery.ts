@@ -1,5 +1,5 @@
 import type { NodeId, Pid } from "../../kernel/ids.ts";
-import { LONG_BUFFER, memoryOfEncoded, wideTextBytes } from "../../kernel/memory/memory-estimate.ts";
+import { bufferBytesOf, LONG_BUFFER, wideTextBytes } from "../../kernel/memory/memory-estimate.ts";
 import { type Copier, queuedCopierOf } from "../../kernel/values/queued-copier.ts";
 import { Value } from "../../kernel/values/value.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
@@ -100,11 +100,10 @@ export class Delivery {
 }
 
 function noteBuffers(delivery: Delivery, content: unknown): void {
-  const found = { bufferBytes: content instanceof Uint8Array ? content.length : 0 };
-  // A value that decodes to more than twice its size has many parts, so a search would take long and gain little.
-  if (content instanceof Value && content.decodedBytes < 2 * content.size)
-    memoryOfEncoded(content.bytes, found);
-  if (found.bufferBytes > 0) delivery.bufferBytes = found.bufferBytes;
+  let bufferBytes = 0;
+  if (content instanceof Uint8Array) bufferBytes = bufferBytesOf(content);
+  else if (content instanceof Value) bufferBytes = content.bufferBytes ?? 0;
+  if (bufferBytes > 0) delivery.bufferBytes = bufferBytes;
 }
 
 export function originOf(node: NodeId, mark: RouteMark | undefined): Origin | undefined {

@@ -48,7 +48,11 @@ export class ByteBudget extends MemoryLimit {
   /** The limit while the budget holds this much. A default is reached exactly when memory is full. */
   allowedAt(usedBytes: number): number {
     if (this.gauge === undefined || usedBytes * HEADROOM <= this.guaranteed) return this.guaranteed;
-    return Math.max(this.guaranteed, usedBytes * Math.min(HEADROOM, 1 / this.gauge.pressure));
+    const grownBytes = usedBytes * Math.min(HEADROOM, 1 / this.gauge.pressure);
+    if (grownBytes >= this.bytes) return grownBytes;
+    // Only memory that can really run out takes a share away.
+    const freeBytes = usedBytes * Math.min(HEADROOM, 1 / this.gauge.realPressure);
+    return Math.max(this.guaranteed, Math.min(this.bytes, freeBytes));
   }
 
   /** True if this many bytes are within `share` of the limit. */

@@ -4,6 +4,8 @@ export interface MemoryUse {
   readonly limitBytes: number;
   /** New objects, which are not in `usedBytes` until they have survived a collection. */
   readonly youngBytes?: number;
+  /** True if the runtime does not enforce this limit. It then only keeps defaults from growing beyond their shares. */
+  readonly isNominal?: boolean;
 }
 
 /** The memory of the OS process: real in production, and scripted in tests. */
@@ -49,7 +51,8 @@ export class MemoryGauge {
     this.#source = source;
     this.#last = source.read();
     this.#uncountedBytes = this.#last.map(({ usedBytes }) => usedBytes);
-    const limits = this.#last.map(({ limitBytes }) => limitBytes);
+    // Deno tells the machine's memory only with a permission. Nothing would limit Buffers without it.
+    const limits = this.#last.map(({ limitBytes }) => limitBytes).filter(Number.isFinite);
     this.bufferDiscount = 1 - (limits[0] as number) / Math.max(...limits);
     const follow = (reading: readonly MemoryUse[]): void => {
       this.#update(reading, true);
@@ -65,10 +68,12 @@ export class MemoryGauge {
 
   /** Near 0 while memory is plentiful, and 1 or more when it is full. */
   get pressure(): number {
-    let fraction = 0;
-    for (const [index, use] of this.#read().entries())
-      fraction = Math.max(fraction, this.#liveBytes(use, index) / use.limitBytes);
-    return (fraction / FULL) ** STEEPNESS;
+    return this.#pressure(true);
+  }
+
+  /** Like `pressure`, but without nominal limits. */
+  get realPressure(): number {
+    return this.#pressure(false);
   }
 
   /** How much more fits until memory is full, once idle objects have made room. Negative beyond that. */
@@ -76,11 +81,20 @@ export class MemoryGauge {
     const evictableBytes = this.#budgets.reduce((sum, budget) => sum + (budget.evictableBytes?.() ?? 0), 0);
     let freeBytes = Number.POSITIVE_INFINITY;
     for (const [index, use] of this.#read().entries()) {
+      if (use.isNominal) continue;
       const keptBytes =
         this.#liveBytes(use, index) - Math.min(evictableBytes, use.limitBytes * MAX_EVICTABLE);
       freeBytes = Math.min(freeBytes, use.limitBytes * FULL - keptBytes);
     }
     return freeBytes;
+  }
+
+  #pressure(countsNominal: boolean): number {
+    let fraction = 0;
+    for (const [index, use] of this.#read().entries())
+      if (countsNominal || !use.isNominal)
+        fraction = Math.max(fraction, this.#liveBytes(use, index) / use.limitBytes);
+    return (fraction / FULL) ** STEEPNESS;
   }
 
   #read(): readonly MemoryUse[] {

@@ -61,7 +61,7 @@ export class ProcessMemory implements MemorySource {
       this.#machineBytes,
       processBytes + Math.max(0, Math.min(freeBytes, containerFreeBytes)),
     );
-    const old = this.#oldGeneration.read(heap);
+    const old = { ...this.#oldGeneration.read(heap), isNominal: IS_BUN };
     this.#reading = [old, { usedBytes: processBytes, limitBytes }];
     this.#readAtMs = monotonicNow(realClock);
     return this.#reading;
@@ -102,7 +102,7 @@ export class OldGeneration {
     this.pageLimitBytes = pageLimitBytes;
   }
 
-  read(heap = heapUse(), spaces = heapSpaces()): Required<MemoryUse> {
+  read(heap = heapUse(), spaces = heapSpaces()): Required<Omit<MemoryUse, "isNominal">> {
     this.pageLimitBytes = Math.min(this.pageLimitBytes, usableHeapBytes(spaces));
     const old = spaces.filter(({ space_name: name }) => !name.startsWith("new_"));
     const usedBytes = sumOf(old, (space) => space.space_used_size) || heap.used_heap_size;

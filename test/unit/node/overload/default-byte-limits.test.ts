@@ -29,7 +29,7 @@ class ScriptedMemory implements MemorySource {
   #reading: MemoryUse[] = [];
   #onCollection: ((reading: readonly MemoryUse[]) => void)[] = [];
 
-  constructor() {
+  constructor(readonly isHeapNominal = false) {
     this.use(0.1);
   }
 
@@ -38,6 +38,7 @@ class ScriptedMemory implements MemorySource {
       youngBytes: index === 0 ? young * LIMIT_BYTES : 0,
       usedBytes: part * LIMIT_BYTES,
       limitBytes: LIMIT_BYTES,
+      isNominal: index === 0 && this.isHeapNominal,
     }));
   }
 
@@ -243,8 +244,13 @@ const objects: Filler = (node) => {
 };
 
 /** Starts a node whose default for this limit is 100 KB, as if its heap were tiny. `limits` can override it. */
-async function start(limit: string, limits: NodeOptions["limits"] = {}, other = limit) {
-  const [shells, memory] = [new Shells("default limits"), new ScriptedMemory()];
+async function start(
+  limit: string,
+  limits: NodeOptions["limits"] = {},
+  other = limit,
+  memory = new ScriptedMemory(),
+) {
+  const shells = new Shells("default limits");
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
   const settings = parseOptions({ cluster: "test", name: "a", logger, limits });
   const { clock, network } = shells;
@@ -259,8 +265,13 @@ async function start(limit: string, limits: NodeOptions["limits"] = {}, other = 
 
 const callsToNoHost: Filler = (node) => () => node.object(Note, "one", { timeoutMs: 60_000 }).hang(TEXT);
 
-async function startFilling(limit: string, filler: Filler, limits?: NodeOptions["limits"]) {
-  const { memory, node, shells } = await start(limit, limits);
+async function startFilling(
+  limit: string,
+  filler: Filler,
+  limits?: NodeOptions["limits"],
+  source?: ScriptedMemory,
+) {
+  const { memory, node, shells } = await start(limit, limits, limit, source);
   const add = filler(node);
   let added = 0;
   const refusalsOf = async (count: number) => {
@@ -317,6 +328,24 @@ test.each([...QUEUES, ...TABLES])(
     expect(await refusalsOf(2)).toEqual([]);
   },
 );
+
+test.each([...QUEUES, ...TABLES])(
+  "on Bun, the default %s for %s keeps its share until the machine is full",
+  async (limit, _what, filler) => {
+    const { memory, refusalsOf } = await startFilling(limit, filler, {}, new ScriptedMemory(true));
+    memory.collect(1.2, 0.5);
+    expect(await refusalsOf(6)).toEqual([]);
+    memory.collect(1.2, 0.9);
+    expect(await refusalsOf(2)).toEqual([limit]);
+    memory.collect(1.2, 0.5);
+    expect(await refusalsOf(28)).toEqual([limit]);
+  },
+);
+
+test("Buffers count in full if the machine's memory is unknown", () => {
+  const reading = [LIMIT_BYTES, Number.POSITIVE_INFINITY].map((limitBytes) => ({ limitBytes, usedBytes: 0 }));
+  expect(new MemoryGauge({ read: () => reading, afterCollection() {} }).bufferDiscount).toBe(0);
+});
 
 test.each([...MAILBOXES, ...QUEUES, ...TABLES])(
   "a given %s for %s ignores the free memory",

@@ -87,12 +87,12 @@ describe("the object memory limit", () => {
   });
 
   test("objects may exceed the default memory limit until the process runs short of memory", () => {
-    const gauge = { borrowedBytes: 0, pressure: 0.25, track: () => undefined };
+    const gauge = { pressure: 0.25, realPressure: 0.25, track: () => undefined };
     const { addStored, budget, clock, evicted } = setUpMemory(gauge as unknown as MemoryGauge);
     addStored("large", { bytes: 2 * LIMIT });
     clock.advanceBy(500);
     expect([evicted, budget.evictableBytes()]).toEqual([[], 2 * LIMIT]);
-    gauge.pressure = 1;
+    Object.assign(gauge, { pressure: 1, realPressure: 1 });
     clock.advanceBy(50);
     expect([evicted, clock.pending]).toEqual([["large"], 0]);
   });

@@ -13,6 +13,9 @@ interface WaitingCall {
   readonly subject?: string | undefined;
 }
 
+/** A stack would be the largest single cost of these methods, whose errors name the lock, and whose callers nearly always await them. */
+const LOCKS: ReadonlySet<Method> = new Set(["withLock", "lock", "strictNames.register"]);
+
 /** Runs a public method that waits. Checks that the node is open and the options are valid, and gives errors the caller's stack. */
 export function runWaiting<A, T = A>(
   core: NodeCore,
@@ -24,6 +27,5 @@ export function runWaiting<A, T = A>(
     core.checkOpen();
     return begin(toWaitOptions(method, checkOptions(options, method), defaultMs, subject));
   };
-  // A stack would be the largest single cost of a lock, whose errors name it, and whose callers nearly always await it.
-  return core.failures.follow(options, checkAndBegin, finish, method !== "withLock" && method !== "lock");
+  return core.failures.follow(options, checkAndBegin, finish, !LOCKS.has(method));
 }

@@ -7,15 +7,27 @@ interface Tally {
   readonly votes: number;
 }
 
-export function tallyOf(votes: Iterable<Vote>): Tally {
-  const counts = new Map<string, { readonly vote: Vote; votes: number }>();
-  let best: { readonly vote: Vote; votes: number } | undefined;
-  for (const vote of votes) {
-    const key = `${ownerOf(vote.session)} ${vote.claim} ${vote.token}`;
-    const count = counts.get(key) ?? { vote, votes: 0 };
-    count.votes += 1;
-    counts.set(key, count);
-    if (best === undefined || count.votes > best.votes) best = count;
+export function tallyOf(all: readonly Vote[]): Tally {
+  let leading: Vote | undefined;
+  let votes = 0;
+  // Of two holders with as many votes, the one that got there first leads.
+  for (let last = 0; last < all.length; last += 1) {
+    const vote = all[last] as Vote;
+    let first = vote;
+    let count = 1;
+    for (let index = last - 1; index >= 0; index -= 1) {
+      if (!isSameHolder(all[index] as Vote, vote)) continue;
+      first = all[index] as Vote;
+      count += 1;
+    }
+    if (count <= votes) continue;
+    leading = first;
+    votes = count;
   }
-  return { leading: best?.vote, votes: best?.votes ?? 0 };
+  return { leading, votes };
+}
+
+function isSameHolder(one: Vote, other: Vote): boolean {
+  if (one.claim !== other.claim || one.token !== other.token) return false;
+  return one.session === other.session || ownerOf(one.session) === ownerOf(other.session);
 }

@@ -81,11 +81,18 @@ const METHODS: Readonly<Record<string, Begin>> = {
 };
 
 describe.each(Object.entries(METHODS))("%s", (method, begin) => {
+  /** Returns a caller of that name. Like a lock, a strict registration leads only to a caller that awaits it. */
+  const callerNamed = (name: string, ...args: Parameters<typeof begin>): (() => Promise<unknown>) => {
+    const call =
+      method === "node.strictNames.register()" ? async () => await begin(...args) : () => begin(...args);
+    return Object.defineProperty(call, "name", { value: name });
+  };
+
   // A multicall reports timeouts in its result.
   if (method !== "node.multicall()")
     test("a timeout error includes the caller's stack trace", async () => {
       const { node, resume, shells } = await startStalled();
-      const usersFunction = () => begin(node, { timeoutMs: 50 });
+      const usersFunction = callerNamed("usersFunction", node, { timeoutMs: 50 });
       const error = await shells.until(
         usersFunction().catch((thrown) => thrown),
         1_000,
@@ -100,8 +107,8 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
   if (method !== "node.multicall()")
     test("an operation interrupted by node shutdown rejects with its caller's stack trace", async () => {
       const { node, resume, shells } = await startStalled();
-      const firstCaller = () => begin(node, {});
-      const secondCaller = () => begin(node, {});
+      const firstCaller = callerNamed("firstCaller", node, {});
+      const secondCaller = callerNamed("secondCaller", node, {});
       const lateCaller = () => begin(node, {});
       const stackOf = async (caller: () => Promise<unknown>) => {
         try {

@@ -32,6 +32,19 @@ test("a lease renewal costs the same Redis commands for 10,000 names as for one"
   expect(await costOfRenewals()).toEqual(few);
 });
 
+test("a request that would wait does not search an empty queue", async () => {
+  await using fixture = new RedisFixture();
+  const server = await fixture.server();
+  const member = await fixture.member(redisLeases(server.url, { ttlMs: 600_000 }));
+  await server.ask("CONFIG", "RESETSTAT");
+  const item = { name: "x", claim: 1, proposal: 1, value: VALUE, ticket: 0 };
+  expect(await member.ask("acquire", { items: [item] })).toMatchObject({ items: [{ kind: "granted" }] });
+  await member.ask("release", { items: [{ name: "x", claim: 1, leave: true }] });
+  const commands = await commandsOf(server);
+  expect(commands.get("zrem")).toBe(1);
+  expect(["zrange", "zrevrange", "zscore", "zrank"].filter((name) => commands.has(name))).toEqual([]);
+});
+
 /** How many times each command ran since `CONFIG RESETSTAT`, including calls from scripts. */
 async function commandsOf(server: RedisServer): Promise<ReadonlyMap<string, number>> {
   const stats = String(await server.ask("INFO", "commandstats"));

@@ -32,11 +32,12 @@ local function queues()
   end
 
   local function leave(name, waiter)
-    if call('ZREM', prefix .. 'queue:' .. name, waiter) == 0 then return end
+    if call('ZREM', prefix .. 'queue:' .. name, waiter) == 0 then return false end
     call('SREM', prefix .. 'names:' .. sessionOf(waiter), placed(waiter, name))
     if call('HGET', prefix .. 'turn:' .. name, 'waiter') == waiter then
       call('DEL', prefix .. 'turn:' .. name)
     end
+    return true
   end
 
   local function first(name)
@@ -48,6 +49,15 @@ local function queues()
     end
   end
 
+  -- Adds a new waiter, and returns its ticket. Without a ticket of its own, it goes behind the one given as last.
+  local function append(name, session, claim, ticket, last)
+    local waiter = waiterOf(session, claim)
+    if ticket == 0 then ticket = (last or 0) + 1 end
+    call('ZADD', prefix .. 'queue:' .. name, whole(ticket), waiter)
+    call('SADD', prefix .. 'names:' .. session, placed(waiter, name))
+    return ticket
+  end
+
   local function enter(name, session, claim, ticket)
     local queue, waiter = prefix .. 'queue:' .. name, waiterOf(session, claim)
     first(name)
@@ -57,12 +67,7 @@ local function queues()
       return
     end
     if call('ZCARD', queue) >= ${WAITERS_PER_NAME} then return end
-    if ticket == 0 then
-      local last = call('ZREVRANGE', queue, 0, 0, 'WITHSCORES')[2]
-      ticket = (tonumber(last) or 0) + 1
-    end
-    call('ZADD', queue, whole(ticket), waiter)
-    call('SADD', prefix .. 'names:' .. session, placed(waiter, name))
+    append(name, session, claim, ticket, ticket == 0 and call('ZREVRANGE', queue, 0, 0, 'WITHSCORES')[2])
   end
 
   -- An ordinary ticket and reservation, so that the script of an earlier release respects them too.
@@ -113,7 +118,7 @@ local function queues()
   end
 
   loaded = { waiterOf = waiterOf, sessionOf = sessionOf, leave = leave, enter = enter, placeOf = placeOf, turnOf = turnOf,
-    putFirst = putFirst, endTurnOfOthers = endTurnOfOthers }
+    append = append, putFirst = putFirst, endTurnOfOthers = endTurnOfOthers }
   return loaded
 end
 `;

@@ -2,9 +2,12 @@ import { MAX_TOKEN } from "../../../../lease/limits.ts";
 
 /** Decides an `acquire`. A waiter that is first in the queue is served, even if its reservation has run out. */
 const ACQUIRE = `
-if ticket >= 0 and not isOwn and not full then queues().enter(name, session, claim, ticket) end
 local place, ahead = 0, 0
-if call('ZCARD', prefix .. 'queue:' .. name) > 0 then place, ahead = queues().placeOf(name, session, claim) end
+if ticket >= 0 and not isOwn and not full then
+  if waiters > 0 then queues().enter(name, session, claim, ticket)
+  else place = queues().append(name, session, claim, ticket) end
+end
+if waiters > 0 then place, ahead = queues().placeOf(name, session, claim) end
 local turn, turnMs
 if ahead > 0 and not isOwn and not rivalMs then turn, turnMs = queues().turnOf(name) end
 if rivalMs then
@@ -30,9 +33,9 @@ if isOwn then
   call('DEL', key)
   changed[#changed + 1] = 'v' .. name
 end
-if call('ZCARD', prefix .. 'queue:' .. name) > 0 then
-  if number == 1 then queues().leave(name, queues().waiterOf(session, claim)) end
-  local turn = not rivalMs and queues().turnOf(name)
+if waiters > 0 then
+  if number == 1 and queues().leave(name, queues().waiterOf(session, claim)) then waiters = waiters - 1 end
+  local turn = waiters > 0 and not rivalMs and queues().turnOf(name)
   if turn then result = queues().sessionOf(turn) end
 end`;
 
@@ -63,6 +66,7 @@ while at <= #items do
   heldToken = (heldToken or 0) + 0
   local isOwn = holder == session and heldClaim == claim
   local rivalMs = holder and not isOwn and lifeOf(holder)
+  local waiters = replyKind ~= 'confirmed' and call('ZCARD', prefix .. 'queue:' .. name) or 0
   local result, token = usual, nil
   if kind == 'acquire' then ${ACQUIRE}
   elseif kind == 'release' then ${RELEASE}

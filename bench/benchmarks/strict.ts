@@ -1,7 +1,7 @@
 // Bottlenecks:
 //
 // - `strict`: six requests to Redis. Each makes Redis check that it was not restarted or replaced, and keep tokens, sessions
-//   and queues. These scripts alone take longer than Redlock.
+//   and queues. With a bare client, these scripts alone take longer than Redlock.
 // - `strict-64`: processor time, which the three servers share with the node.
 // - `contenders`: 16 releases and grants for each wait. All nodes run in one process, which spends much of its time sending
 //   requests.

@@ -7,6 +7,7 @@ import { leaseTimes } from "../../lease/settings.ts";
 import { RedisLink } from "./leases/link.ts";
 import { checkRedisLeases, type RedisLeasesOptions, type RedisLeasesSettings } from "./leases/options.ts";
 import { LAYOUT } from "./leases/script/state.ts";
+import { ItemPacker } from "./leases/wire.ts";
 
 /**
  * Bounds of the silence timeout, in milliseconds. After it, the link gives a connection up even if it has no replacement: the
@@ -71,12 +72,13 @@ class RedisLinks implements LeaseLinks {
     const { addresses, lease, namespace, tls } = settings;
     const silentMs = Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, lease.ttlMs));
     const guardMs = Math.ceil(leaseTimes(lease).guardMs);
+    const packer = new ItemPacker();
     this.#links = addresses.map((address, server) => {
       const configuration = configurationOf(settings, server);
       const nonce = randomId(options.random);
       return new RedisLink(
         {
-          ...{ address, tls, silentMs, guardMs, configuration, nonce },
+          ...{ address, tls, silentMs, guardMs, configuration, nonce, packer },
           stateKey: `rollcall:{${namespace}}:state`,
           ttlMs: lease.ttlMs,
           acceptReplicas: settings.acceptReplicas,

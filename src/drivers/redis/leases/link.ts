@@ -10,7 +10,7 @@ import { COPIED_DATA, isCopied } from "./copied-data.ts";
 import { handshake, look, refusedFor } from "./handshake.ts";
 import { SCRIPT, SCRIPT_SHA } from "./script/script.ts";
 import { SilenceTimer } from "./silence-timer.ts";
-import { argumentsOf, decodeReply } from "./wire.ts";
+import { argumentsOf, decodeReply, type ItemPacker } from "./wire.ts";
 
 /** Reconnect backoff, in milliseconds. Random, with a cap that doubles from `first` to `last`. Retries never stop. */
 const REDIAL_MS = { first: 100, last: 3_000 } as const;
@@ -33,6 +33,7 @@ interface LinkSettings extends ConnectionSettings {
   readonly digest: string;
   /** A globally unique string. */
   readonly nonce: string;
+  readonly packer: ItemPacker;
 }
 
 interface RedisLinkHandlers extends LinkHandlers {
@@ -74,6 +75,8 @@ export class RedisLink {
   #open: OpenConnection | undefined;
   readonly #redial: ReconnectBackoff;
   readonly #resolver: HostResolver;
+  /** What the script is told about this link, up to the number that makes the nonce unique. */
+  readonly #identity: string;
   #requestCount = 0;
   /** Prevents the same warning from being repeated at each reconnect attempt. */
   readonly #warnings = new WarningFilter();
@@ -82,6 +85,8 @@ export class RedisLink {
   #cancelCheck: Cancel = () => undefined;
 
   constructor(settings: LinkSettings, needs: LinkDependencies, handlers: RedisLinkHandlers) {
+    const { acceptReplicas, digest, guardMs, isAlone, nonce, ttlMs } = settings;
+    this.#identity = [digest, ttlMs, guardMs, acceptReplicas, isAlone, nonce].join("\0");
     this.#settings = settings;
     this.#dependencies = needs;
     this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.ttlMs);
@@ -94,11 +99,10 @@ export class RedisLink {
   send(id: number, request: LeaseRequest): void {
     const open = this.#open;
     if (open === undefined) return;
-    const { acceptReplicas, configuration, digest, guardMs, isAlone, nonce, stateKey, ttlMs } =
-      this.#settings;
+    const { configuration, packer, stateKey } = this.#settings;
     this.#requestCount += 1;
-    const link = `${digest}\0${ttlMs}\0${guardMs}\0${acceptReplicas}\0${isAlone}\0${nonce}.${this.#requestCount}`;
-    const args = [1, stateKey, ...argumentsOf(request, link, configuration)];
+    const link = `${this.#identity}.${this.#requestCount}`;
+    const args = [1, stateKey, ...argumentsOf(request, link, configuration, packer)];
     this.#execute(open, { id, request, args }, "EVALSHA", SCRIPT_SHA);
   }
 

@@ -21,10 +21,15 @@ import type { Argument } from "../client/connection.ts";
  * @param link the digest, `ttlMs`, `guardMs`, `acceptReplicas`, `isAlone` and a nonce, separated by zero bytes
  * @param configuration the full configuration, which `recover` or a successor's `open` stores
  */
-export function argumentsOf(request: LeaseRequest, link: string, configuration: string): readonly Argument[] {
+export function argumentsOf(
+  request: LeaseRequest,
+  link: string,
+  configuration: string,
+  packer = new ItemPacker(),
+): readonly Argument[] {
   const sender = "session" in request ? `${request.session}\0${request.connection}` : "\0";
   const header = `${link}\0${request.kind}\0${sender}\0`;
-  if ("items" in request) return [header, packItems(request.items)];
+  if ("items" in request) return [header, packer.pack(request.items)];
   if (request.kind === "recover")
     return [header, request.guard, request.floor, request.first ? 1 : 0, configuration];
   if (request.kind === "open") return [header, configuration];
@@ -32,6 +37,21 @@ export function argumentsOf(request: LeaseRequest, link: string, configuration: 
 }
 
 type Item = AcquireItem | ConfirmItem | ReleaseItem;
+
+/** A node usually sends the same items to one server after another, so its links share a packer that keeps the latest result. */
+export class ItemPacker {
+  #items: readonly Item[] = [];
+  #packed: Buffer = Buffer.alloc(0);
+
+  pack(items: readonly Item[]): Buffer {
+    const last = this.#items;
+    if (items.length !== last.length || items.some((item, index) => item !== last[index])) {
+      this.#packed = packItems(items);
+      this.#items = items;
+    }
+    return this.#packed;
+  }
+}
 
 /** Maximum size of an item apart from its name and value: three lengths, the digits of a claim, and two numbers. */
 const ITEM_OVERHEAD_BYTES = 9 + 16 + 16;
@@ -112,7 +132,7 @@ export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
     case "released":
       return { kind: "released", items: list(first).map(readReleased) };
     case "read":
-      return { kind: "read", items: list(first).map(readVote) };
+      return { kind: "read", items: readVotes(first, rest.slice(1)) };
     default:
       throw new MalformedError(`an answer of the lease script that begins with ${kind}`);
   }
@@ -162,10 +182,39 @@ function readReleased(item: unknown): ReleaseResult {
   return { next: item === 0 ? undefined : (text(item) as SessionId) };
 }
 
-function readVote(item: unknown): ReadResult {
-  const [kind, ...rest] = list(item);
-  if (text(kind) === "none") return { kind: "none" };
-  return { kind: "vote", vote: vote(rest), leftMs: readInteger(rest[4]) };
+/** The size of a packed vote's session number, and of that with its claim, token and the length of its value. */
+const VOTE_BYTES = { none: 4, beforeValue: 24 } as const;
+
+/** Unpacks the votes of a `read`. Their values are views of the reply. */
+function readVotes(packed: unknown, lives: readonly unknown[]): ReadResult[] {
+  if (!(packed instanceof Uint8Array)) throw new MalformedError("votes that are not bytes");
+  const sessions = lives
+    .map(list)
+    .map(([id, leftMs]) => ({ id: text(id) as SessionId, leftMs: readInteger(leftMs) }));
+  const { buffer, byteOffset, length } = packed;
+  const view = new DataView(buffer, byteOffset, length);
+  const results: ReadResult[] = [];
+  for (let at = 0; at < length; ) {
+    const number = view.getUint32(at, true);
+    if (number === 0) {
+      results.push({ kind: "none" });
+      at += VOTE_BYTES.none;
+      continue;
+    }
+    const session = sessions[number - 1];
+    const claim = readInteger(view.getFloat64(at + 4, true));
+    const token = readInteger(view.getFloat64(at + 12, true));
+    const start = at + VOTE_BYTES.beforeValue;
+    at = start + view.getUint32(at + 20, true);
+    if (session === undefined || at > length) throw new MalformedError("a vote without a session or value");
+    const value = new Uint8Array(buffer, byteOffset + start, at - start);
+    results.push({
+      kind: "vote",
+      vote: { session: session.id, claim, token, value },
+      leftMs: session.leftMs,
+    });
+  }
+  return results;
 }
 
 function vote([session, claim, token, value]: readonly unknown[]): Vote {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { argumentsOf, decodeReply } from "../../../../src/drivers/redis/leases/wire.ts";
+import { argumentsOf, decodeReply, ItemPacker } from "../../../../src/drivers/redis/leases/wire.ts";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 
 const from = { session: makeSessionId("a", 1), connection: 2 };
@@ -25,6 +25,17 @@ test("a batch of lease requests is encoded in the format that the Redis Lua scri
   expect(packed({ kind: "confirm", ...from, items: [{ ...item, token: 5 }] })).toBe(valued);
   expect(packed({ kind: "acquire", ...from, items: acquire })).toBe(valued + double(-1) + valued + double(0));
   expect(packed({ kind: "release", ...from, items: release })).toBe(`${NAME_AND_CLAIM}01${NAME_AND_CLAIM}00`);
+});
+
+test("servers share packed lease items only if all items are the same", () => {
+  const packer = new ItemPacker();
+  const [one, other] = [
+    { name: "a", claim: 1, leave: true },
+    { name: "b", claim: 2, leave: true },
+  ];
+  expect(packer.pack([one, other])).toBe(packer.pack([one, other]));
+  for (const items of [[one], [other], [other, one]])
+    expect(packer.pack(items)).toEqual(new ItemPacker().pack(items));
 });
 
 test("a long lease name of three-byte UTF-8 characters is encoded for Redis without truncation", () => {

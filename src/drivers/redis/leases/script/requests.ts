@@ -32,6 +32,28 @@ if needsFloor or (isGuarded and not (grantsNothing and lifeOf(session))) then
 end
 if kind == 'recover' then return { 'ready', whole(max) } end`;
 
+/**
+ * Reads the votes for the names in `ARGV`. Redis converts each table and string of a reply slowly, so the votes are packed into one
+ * string. Each live session follows once, with the time that it has left. A vote begins with the session's number, or is only a 0.
+ */
+const READ = `
+local votes, numbers = {}, {}
+reply = { 'read', '' }
+for at = 2, #ARGV do
+  local vote = call('HMGET', prefix .. 'vote:' .. ARGV[at], 'session', 'claim', 'token', 'value')
+  local holder = vote[1]
+  local number = holder and numbers[holder]
+  if holder and not number then
+    local leftMs = lifeOf(holder)
+    if leftMs then reply[#reply + 1] = { holder, leftMs } end
+    number = leftMs and #reply - 2 or 0
+    numbers[holder] = number
+  end
+  if holder and number > 0 then votes[at - 1] = struct.pack('<I4ddI4c0', number, vote[2], vote[3], #vote[4], vote[4])
+  else votes[at - 1] = struct.pack('<I4', 0) end
+end
+reply[2] = table.concat(votes)`;
+
 /** Executes a request of a live or new session, and sets `reply`. */
 const IN_SESSION = `
 if former and kind == 'open' then call('HSET', stateKey, 'from', '0', 'digest', digest, 'configuration', ARGV[2]) end
@@ -95,14 +117,7 @@ local sessions, sessionKey = prefix .. 'sessions', prefix .. 'session:' .. sessi
 local reply
 if kind == 'status' then
   reply = { 'ready', whole(max) }
-elseif kind == 'read' then
-  local votes = {}
-  for at = 2, #ARGV do
-    local holder, claim, token, value = unpack(call('HMGET', prefix .. 'vote:' .. ARGV[at], 'session', 'claim', 'token', 'value'))
-    local leftMs = holder and lifeOf(holder)
-    votes[at - 1] = leftMs and { 'vote', holder, claim, token, value, leftMs } or { 'none' }
-  end
-  reply = { 'read', votes }
+elseif kind == 'read' then ${READ}
 else
   local latest = kind == 'open' and connection or call('GET', sessionKey)
   if not latest then

@@ -73,12 +73,14 @@ const rollcall = (folder: string, ...words: readonly string[]) =>
     ...words,
   ]).catch((error) => error);
 
-test("the npm archive contains only runtime files and documentation", async () => {
+test("the npm archive contains only runtime files, documentation and examples", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
   for (const page of ["options.md", "live-page.png", join("guides", "frameworks.md")])
     expect(files).toContain(join("docs", page));
   expect(
-    files.filter((name) => /\.ts\.map$|(?<!\.d)\.ts$|^src|^docs.internals|\.built-of$/.test(name)),
+    files.filter((name) =>
+      /\.ts\.map$|^dist.*(?<!\.d)\.ts$|\.tgz$|^src|^docs.internals|\.built-of$/.test(name),
+    ),
   ).toStrictEqual([]);
 });
 

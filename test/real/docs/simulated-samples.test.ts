@@ -99,6 +99,7 @@ const SCENARIOS: readonly Scenario[] = [
     use: 'node.call({ name: "checkout", scope: "europe" }, 0)',
     prints: "worker",
   },
+  { samples: [["objects", "defineRoom"]], prints: "heard hello" },
   { samples: [["objects", "node.send("]], given: "{ List: hostList(node) }", prints: "2" },
   {
     samples: [

@@ -1,8 +1,8 @@
 import { execFile } from "node:child_process";
 import { type LookupFunction, Socket } from "node:net";
 import { promisify } from "node:util";
-import { Pool } from "pg";
-import { afterAll, assert, beforeAll, expect, onTestFinished, test } from "vitest";
+import { Client, Pool } from "pg";
+import { afterAll, assert, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import {
   postgresLeases,
   postgresLeasesSql,
@@ -359,6 +359,24 @@ test("lease settings can change once no session is left, and tokens keep rising"
   );
   expect(await after.take("x")).toBeGreaterThan(token);
   expect(await before.renew()).toMatchObject({ kind: "misconfigured", session: after.id });
+});
+
+test("a free lock costs two statements", async () => {
+  const url = await newDatabase();
+  const leases = postgresLeases(url, LONG);
+  await member(postgresLeases(url, { ...LONG, namespace: "counted" }), "first");
+  const [{ token }, admin] = [await start("counted", leases), await connect(url)];
+  const isFree = async () =>
+    (await admin.query("SELECT FROM rollcall_lease WHERE holder IS NOT NULL")).rowCount === 0;
+  await token();
+  await eventually(isFree);
+  await admin.query(KEEP_STATE);
+
+  const query = vi.spyOn(Client.prototype, "query");
+  onTestFinished(() => query.mockRestore());
+  await token();
+  await eventually(isFree);
+  expect(query.mock.contexts.filter((client) => client !== admin)).toHaveLength(2);
 });
 
 test("the rows of released names and of ended sessions are swept", async () => {

@@ -296,6 +296,17 @@ test.each<[string, (after: Date) => Date]>([
   }),
 );
 
+test("a schedule that is removed and brought back runs its latest missed tick", () =>
+  scenario(1, async (jobs, sim, node) => {
+    const schedule = jobs.open(node);
+    await jobs.run(1);
+    await schedule.close();
+    await sim.sleep(3 * PERIOD_MS);
+    jobs.open(node);
+    await sim.sleep(PERIOD_MS / 4);
+    expect(jobs.ticks).toEqual([0, 3]);
+  }));
+
 test("a schedule ends when nextRun returns null", () =>
   scenario(1, async (jobs, sim, node) => {
     const once = new Date(Date.now() + 5_000);

@@ -80,10 +80,7 @@ begin({
     remember(self);
     sayName();
   },
-  move(url) {
-    // Without a history entry, because Back would return to an older name and rating.
-    location.replace(url.startsWith(`${location.origin}/`) ? url : addressWith(url, self));
-  },
+  move,
   cheer(emoji) {
     if (visit.channel === undefined) showHint("Not sent, because the page is not connected.");
     visit.channel?.push("emoji", { emoji }).receive("error", (response) => {
@@ -95,6 +92,11 @@ begin({
 showSelf(self);
 showNodes(sites, {});
 connect();
+
+function move(url) {
+  // Without a history entry, because Back would return to an older name and rating.
+  location.replace(url.startsWith(`${location.origin}/`) ? url : addressWith(url, self));
+}
 
 function connect() {
   const { name, socket: address } = sites[visit.index];
@@ -142,6 +144,11 @@ function join(socket, node, moveOn) {
   });
   channel.on("emoji", ({ emoji }) => fly(emoji));
   channel.on("welcome", ({ name, problem }) => {
+    // The address follows the visitor, or a reload would ask the node that is gone.
+    if (node !== site.node) {
+      move(sites[visit.index].url);
+      return;
+    }
     Object.assign(visit, { channel, failures: 0, refusal: undefined });
     if (problem !== undefined) refuseName(problem, said);
     acceptName(name, said);

@@ -61,8 +61,8 @@ test.each([
     await ann.hasShownStatus(`${own} does not answer, moving on …`);
     await ann.connectedTo(next);
     await expectAllVisitorsSee([ann, bob], [`Ann ${next}`, `Bob ${next}`]);
-    // The page remembers the fallback, and tries no further WebSocket.
-    expect(webSockets).toHaveLength(1);
+    // Each address remembers its own fallback, so only the page that was loaded from the next node tried a WebSocket.
+    expect(webSockets).toHaveLength(2);
     expect(problems.all).toEqual([]);
     if (signal === "SIGSTOP") process.kill(pid, "SIGCONT");
   },

@@ -27,10 +27,10 @@ export class PageErrors {
  * it.
  */
 const KEEP_STATUSES = `
-  window.statuses = [];
+  let last;
   new MutationObserver(() => {
     const { textContent } = document.querySelector("#status-text") ?? {};
-    if (textContent !== undefined && window.statuses.at(-1) !== textContent) window.statuses.push(textContent);
+    if (textContent !== undefined && last !== textContent) window.keepStatus((last = textContent));
   }).observe(document, { childList: true, characterData: true, subtree: true });
 `;
 
@@ -43,6 +43,8 @@ interface VisitorOptions extends BrowserContextOptions {
 /** A browser tab that shows the talk example. */
 export class TalkVisitor {
   readonly page: Page;
+  /** They are kept outside the page, which is loaded again when it moves to another node. */
+  readonly #statuses: string[] = [];
 
   private constructor(page: Page) {
     this.page = page;
@@ -58,10 +60,12 @@ export class TalkVisitor {
     context.setDefaultTimeout(WAIT_TIMEOUT_MS);
     const page = await context.newPage();
     problems?.watch(page);
+    const visitor = new TalkVisitor(page);
+    await page.exposeFunction("keepStatus", (status: string) => visitor.#statuses.push(status));
     await page.addInitScript(KEEP_STATUSES);
     page.on("websocket", (socket) => webSockets?.push(socket.url()));
     await page.goto(url);
-    return new TalkVisitor(page);
+    return visitor;
   }
 
   /**
@@ -102,14 +106,9 @@ export class TalkVisitor {
 
   /** Waits until the page shows this status, or has shown it earlier. */
   async hasShownStatus(text: string): Promise<void> {
-    let statuses: readonly string[] = [];
-    await eventually(
-      async () => {
-        statuses = (await this.page.evaluate("window.statuses")) as readonly string[];
-        return statuses.some((each) => each.includes(text));
-      },
-      { what: () => JSON.stringify(statuses) },
-    );
+    await eventually(() => this.#statuses.some((each) => each.includes(text)), {
+      what: () => JSON.stringify(this.#statuses),
+    });
   }
 
   async rename(name: string): Promise<void> {

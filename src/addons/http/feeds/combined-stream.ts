@@ -10,8 +10,6 @@ const ID = new RegExp(`^(\\d{1,15}(?:\\.\\d{1,15}){0,15})\\.([\\w-]{${DIGEST_CHA
 interface CombinedStreamOptions {
   /** Feeds by table name, in the order in which they are sent. */
   readonly feeds: ReadonlyMap<string, TableFeed>;
-  /** The feed that has no rows. A new client gets its `latest` most recent changes instead of a snapshot. */
-  readonly timeline: { readonly table: string; readonly latest: number };
   readonly isAdmin?: boolean;
   readonly stream: SseStream;
   readonly lastEventId: string | undefined;
@@ -30,16 +28,14 @@ export class CombinedStream implements ChunkWriter {
   readonly #readers: readonly FeedReader[];
   #digest: { readonly of: string; readonly text: string } | undefined;
 
-  constructor({ feeds, hello, isAdmin = false, lastEventId, stream, timeline }: CombinedStreamOptions) {
+  constructor({ feeds, hello, isAdmin = false, lastEventId, stream }: CombinedStreamOptions) {
     this.#feeds = [...feeds.values()];
     this.#stream = stream;
     const positions = this.#parse(lastEventId);
     this.#readers = Array.from(feeds, ([table, feed], index) => {
-      const position =
-        positions?.[index] ?? (table === timeline.table ? feed.latest(timeline.latest) : undefined);
       return new FeedReader({
         feed,
-        position,
+        position: positions?.[index],
         isAdmin,
         isReconnect: lastEventId !== undefined,
         isWanted: undefined,

@@ -108,11 +108,6 @@ export class TableFeed {
     return epoch === this.#epoch && number <= this.#log.position && number >= this.#floor;
   }
 
-  /** Returns the position before the last `changes` changes, or the oldest retained position if there are fewer. */
-  latest(changes: number): FeedPosition {
-    return { epoch: this.#epoch, number: Math.max(this.#floor, this.#log.position - changes) };
-  }
-
   /** Returns the next change after a retained position, or undefined if there is none yet. */
   next({ number }: FeedPosition): NumberedChange | undefined {
     return this.#log.next(number);

@@ -10,6 +10,7 @@ import { drawClashes, drawRates, drawTimeline } from "./views/activity.js";
 import { drawApplication, drawCoverage, recordTrends } from "./views/application.js";
 import { drawDiagram } from "./views/diagram.js";
 import { createElement, element, reconcile, setParts, setText } from "./views/dom.js";
+import { Eviction } from "./views/eviction.js";
 import { drawGroups } from "./views/groups.js";
 import { restartInspection } from "./views/inspection.js";
 import { closeStates } from "./views/type-states.js";
@@ -59,6 +60,7 @@ const access = new Access(() => {
   live.start();
   invalidateLists();
 });
+const eviction = new Eviction(scope, () => access.denyEviction());
 
 const live = new LiveStream({
   url: `v1/watch/all?scope=${encodeURIComponent(scope)}`,
@@ -75,8 +77,7 @@ const live = new LiveStream({
     if (events.length > 0) invalidateLists();
   },
   onStatus(newStatus) {
-    if (newStatus.kind === "refused" && newStatus.status === 401)
-      access.promptForToken(`The server says: ${newStatus.why}`);
+    if (newStatus.kind === "refused" && newStatus.status === 401) access.promptAfterRefusal();
     status = newStatus;
     statusAtMs = Date.now();
     if (status.kind === "live") contactAtMs = statusAtMs;
@@ -122,7 +123,7 @@ function draw() {
     text,
     nodeMs,
     canEvict: access.canEvict,
-    evict: (row) => access.confirmEvict(row, scope),
+    evict: (row) => eviction.confirm(row, model.isSingleton(row)),
   });
   drawGroups(model, text);
   if (application !== undefined) drawApplication(application, text, model.showsInternal);

@@ -21,8 +21,6 @@ const SSE = "text/event-stream";
  * without this marker two tabs would keep displacing each other forever.
  */
 const REPLACED = "replaced";
-/** Number of recent timeline events sent to a new client of `/v1/watch/all`. */
-const INITIAL_TIMELINE_EVENTS = 200;
 /** The live page uses `/v1/watch/all`, and warns when these pings stop. */
 const WATCH_ALL_PING_MS = 2_000;
 
@@ -47,7 +45,7 @@ const watch = rawEndpoint({
   tag: "watching",
   summary: "A table and every change of it, as server-sent events",
   description:
-    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables, without rows. `locks` has one row for each lock or other strict name, with its `holders`, `permits`, `heldSince` (by the clock of this server) and the number of callers `waiting`. A figure that is not known is null. Its changes are `updated` and `removed`. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
+    "First come `state` events with the rows (`items`). The last one has `last: true`. Then each change follows under its own event name. Resume with `Last-Event-ID`. If that change is no longer kept, or the reader is too slow, all rows come again in `resync` events. `events` is a numbered timeline of all tables. Its rows are the latest entries of each kind, without metadata, and `evicted` marks a name that this server has evicted. `locks` has one row for each lock or other strict name, with its `holders`, `permits`, `heldSince` (by the clock of this server) and the number of callers `waiting`. A figure that is not known is null. Its changes are `updated` and `removed`. `lost-nodes` are nodes that went down recently, with what was removed with each. `wentAway` marks a node whose own connection has closed, as when its program ends.",
   request: { params: z.object({ kind: z.enum(WATCH_KINDS) }), query: schemas.watchQuery },
   returns: "A stream",
   media: SSE,
@@ -60,7 +58,7 @@ const watchAll = rawEndpoint({
   tag: "watching",
   summary: "All tables of a scope and all changes of them, in one stream of server-sent events",
   description:
-    "The first event is `hello`, with the node whose tables these are. Then come the events of `/v1/watch/{kind}` for each table, as `{ table, data }`. The timeline starts with its latest entries. `Last-Event-ID` resumes all tables.",
+    "The first event is `hello`, with the node whose tables these are. Then come the events of `/v1/watch/{kind}` for each table, as `{ table, data }`. `Last-Event-ID` resumes all tables.",
   request: { query: schemas.scopeQuery },
   returns: "A stream",
   media: SSE,
@@ -97,17 +95,8 @@ export function addStreamRoutes(app: App, parts: ServiceParts): void {
       // The timeline's epoch, which identifies the sequence that its entry numbers belong to.
       timeline: tableFeeds.feed("events", scope)?.head.epoch,
     });
-    const begin = (stream: SseStream, isAdmin: boolean) => {
-      const timeline = { table: "events", latest: INITIAL_TIMELINE_EVENTS };
-      return new CombinedStream({
-        feeds,
-        timeline,
-        stream,
-        hello,
-        isAdmin,
-        lastEventId: c.req.header("last-event-id"),
-      });
-    };
+    const begin = (stream: SseStream, isAdmin: boolean) =>
+      new CombinedStream({ feeds, stream, hello, isAdmin, lastEventId: c.req.header("last-event-id") });
     streamFeeds(c, parts, [...feeds.values()], begin, WATCH_ALL_PING_MS);
     return RESPONSE_ALREADY_SENT;
   });

@@ -78,9 +78,9 @@ describe("the live page's connection", () => {
     await node.names.register("a/b?c#d <b>", node.spawn());
     const page = await open(`${service.url}/`, { ...PHONE, colorScheme: "light" });
     await says(page, "#status-text", "Token needed");
-    await says(page, "#token-why", "This request needs a token that allows read");
+    await says(page, "#token-why", "This page needs a token");
     await giveToken(page, "wrong-token-of-the-test");
-    await says(page, "#token-why", "The token is unknown");
+    await says(page, "#token-why", "does not know this token");
     await giveToken(page, READ);
     await says(page, "#status-text", "Live");
     const evict = page.getByRole("button", { name: "Evict a/b?c#d <b>" });
@@ -101,6 +101,50 @@ describe("the live page's connection", () => {
     expect(node.names.count()).toBe(0);
     expect(opened?.problems).toEqual([]);
     await service.close();
+  });
+
+  test("the live page's token dialog takes the server's link, a header or a variable", async () => {
+    await using service = await startService(node, { port: 0 });
+    const page = await open(`${service.url}/`);
+    const { pageUrl, token } = service;
+    for (const pasted of [
+      pageUrl,
+      `Bearer ${token}`,
+      `Authorization: bearer ${token}`,
+      `ROLLCALL_TOKEN=${token}`,
+    ]) {
+      await says(page, "#token-dialog", /needs a token\. Open the link that the server printed/);
+      expect(await textOf(page, "#token-dialog")).not.toMatch(/Authorization|startService/);
+      await giveToken(page, pasted);
+      await says(page, "#status-text", /^Live/);
+      await page.getByRole("button", { name: "Token" }).click();
+      await page.getByRole("button", { name: "Forget" }).click();
+    }
+    expect(opened?.problems).toEqual([]);
+  });
+
+  test("the live page shows that an eviction waits, and then an outcome that fades", async () => {
+    await using service = await startService(node, { port: 0 });
+    await using proxy = await TcpProxy.start(service.port);
+    for (const name of ["<b>kept</b>", "gone"]) await node.names.register(name, node.spawn());
+    const page = await open(`http://127.0.0.1:${proxy.port}/#token=${service.token}`, DESKTOP);
+    await says(page, "#name-count", /^2$/);
+    proxy.stall();
+    await node.names.unregister("gone");
+    for (const name of ["<b>kept</b>", "gone"]) {
+      await page.getByRole("button", { name: `Evict ${name}` }).click();
+      await page.getByRole("button", { name: "Evict", exact: true }).click();
+    }
+    await says(page, "#said", "Evicting <b>kept</b>… Evicting gone…");
+    proxy.heal();
+    await says(page, "#said", "<b>kept</b> was evicted. gone was not evicted");
+    const colors = `[...document.querySelectorAll("#said > p")].map((line) => getComputedStyle(line).color)`;
+    expect(new Set(await page.evaluate<string[]>(colors)).size).toBe(2);
+    await page.evaluate(
+      `document.querySelector("#said").getAnimations({ subtree: true }).forEach((each) => each.finish())`,
+    );
+    await says(page, "#said", /^$/);
+    expect(opened?.problems).toEqual([]);
   });
 
   test("the live page takes the token out of its link, and keeps it across a reload", async () => {
@@ -127,7 +171,7 @@ describe("the live page's connection", () => {
     await before.close({ deadlineMs: 100 });
     await using after = await startService(node, { port: before.port });
     await node.names.register("later", node.spawn());
-    await says(page, "#token-why", /The token is unknown.*prints a link/);
+    await says(page, "#token-why", "does not know this token");
     await page.goto(after.pageUrl);
     await says(page, "#name-rows", "later");
     expect([page.url(), await page.locator("#token-dialog").isVisible()]).toEqual([`${after.url}/`, false]);

@@ -12,6 +12,7 @@ import {
 import { memoryLeases } from "../../../../src/testing.ts";
 import { openBrowser } from "../../../support/browser/chromium.ts";
 import {
+  DESKTOP,
   giveToken,
   holdTime,
   PHONE,
@@ -119,7 +120,75 @@ test("the live page refuses to evict a name whose holder changed after the click
   expect(worker.names.whereis("leader")).toBeUndefined();
 });
 
-test("each search of the live page lists the exact match first", async () => {
+test("the live page warns that evicting a singleton's name stops its job", async () => {
+  const handed: unknown[] = [];
+  const long = "j".repeat(250);
+  worker.singleton("crawler", (role) => {
+    handed.push(role.handed);
+    return { stop: () => "state" };
+  });
+  worker.singleton(long, () => ({}));
+  await web.names.register("plain", web.spawn());
+  web.groups.join("singleton:plain", web.spawn());
+  const page = await open();
+  await says(page, "#name-count", /^3$/);
+  const warning = /holds it\. This name belongs to a singleton\. Its job stops, and loses its handed state/;
+  for (const [name, words] of [
+    ["plain", /That process keeps running(?!.*singleton)/],
+    ["jjj", warning],
+    ["crawler", warning],
+  ] as const) {
+    await page.keyboard.press("Escape");
+    await page.getByRole("button", { name: `Evict ${name}` }).click();
+    await says(page, "#evict-dialog", words);
+  }
+  await page.getByRole("button", { name: "Evict", exact: true }).click();
+  await eventually(() => handed.length === 2);
+  expect(handed).toEqual([undefined, undefined]);
+});
+
+test("the live page's timeline tells an eviction from a release", async () => {
+  const holder = worker.spawn();
+  await worker.names.register("leader", holder);
+  const page = await open();
+  await page.getByRole("button", { name: "Evict leader" }).click();
+  await page.getByRole("button", { name: "Evict", exact: true }).click();
+  await says(page, "#timeline", /^· leader \(AP\) is free because it was evicted/);
+  await worker.names.register("leader", holder);
+  await worker.names.unregister("leader");
+  const story = /^· leader \(AP\) is free because it was released .* again .* it was evicted/;
+  await says(page, "#timeline", story);
+  await page.reload();
+  await says(page, "#timeline", story);
+});
+
+test("the live page calls the strict name of a schedule by the schedule's name", async () => {
+  const page = await open();
+  await says(page, "#status-text", /^Live/);
+  web.schedule("<b>report</b>", { everyMs: 3_600_000 }, () => {}, { store: memoryObjects() });
+  await says(page, "#strict-rows", /^<b>report<\/b> \(schedule\) web-1/);
+  await says(page, "#timeline", "<b>report</b> (schedule) (CP) granted to web-1");
+  expect(await textOf(page, "main")).not.toContain("rollcall.schedule");
+});
+
+test("open metadata on the live page uses the width of its row", async () => {
+  const holder = web.spawn();
+  const meta = { lines: numbered(20, (index) => `line ${index} ${"word ".repeat(30)}`) };
+  await web.names.register("sensor", holder, { meta });
+  await web.strictNames.register("ledger", holder, { meta });
+  const page = await open();
+  for (const { viewport } of [DESKTOP, PHONE]) {
+    await page.setViewportSize(viewport);
+    for (const row of [page.locator("#name-rows tr"), page.locator("#strict-rows tr")]) {
+      await row.locator("summary").click();
+      const full = await row.locator("pre", { hasText: "line 19" }).boundingBox();
+      expect(full?.width).toBe((await row.boundingBox())?.width);
+      await row.locator("summary").click();
+    }
+  }
+});
+
+test("each list of the live page shows the exact match first", async () => {
   const holder = web.spawn();
   const names = ["leader", ...numbered(250, (index) => `game:${index}:leader`)];
   await Promise.all(names.map((name) => web.names.register(name, holder)));
@@ -136,11 +205,6 @@ test("each search of the live page lists the exact match first", async () => {
   await page.getByRole("searchbox").fill("leader");
   for (const list of ["#name-rows", "#strict-rows", "#group-rows", "#service-rows"])
     await says(page, list, /^leader .* game:0:leader /);
-
-  await worker.names.register("chief", worker.spawn());
-  worker.groups.join("vice-chief", worker.spawn());
-  await page.getByRole("searchbox").fill("chief");
-  await says(page, "#timeline", /^\+ chief .* vice-chief /);
 });
 
 test("the live page finds the exact key of a state that the store lists late", async () => {
@@ -205,7 +269,7 @@ test("the live page gives the time since its last contact, and says when a token
   );
   proxy.redirect(service.port);
   proxy.heal();
-  await says(page, "#token-why", "This request needs a token");
+  await says(page, "#token-why", "This page needs a token");
   await says(page, "#stale", "The server of this page needs a token. The last contact was 3 s ago.");
   await giveToken(page, `${service.token}`);
   await says(page, "#status-text", /^Live/);
@@ -214,13 +278,13 @@ test("the live page gives the time since its last contact, and says when a token
 test("the live page asks again for a token that no request can carry", async () => {
   const page = await open(`${service.url}/`);
   for (const token of [`“${service.token}”`, `${service.token}\u200b`, "two words", "x".repeat(20_000)]) {
-    await says(page, "#token-why", "This request needs a token");
+    await says(page, "#token-why", "This page needs a token");
     await giveToken(page, token);
     await says(page, "#token-why", "This is not a token.");
     expect(await page.locator("#token-dialog").isVisible()).toBe(true);
     await page.reload();
   }
-  await says(page, "#token-why", "This request needs a token");
+  await says(page, "#token-why", "This page needs a token");
   await page.goto(`${service.url}/#token=${"x".repeat(20_000)}`);
   await says(page, "#token-why", "This is not a token.");
   await page.evaluate(`sessionStorage.setItem("rollcall.token", "“stored”")`);

@@ -84,7 +84,6 @@ describe("the combined stream", () => {
         ["names", names],
         ["events", events],
       ]),
-      timeline: { table: "events", latest: 3 },
       stream: client as unknown as SseStream,
       lastEventId,
       hello: "{}",
@@ -93,10 +92,9 @@ describe("the combined stream", () => {
     return { client, stream };
   }
 
-  test("the live page's stream sends table snapshots, then recent events, then changes", () => {
-    for (const number of [1, 2, 3, 4]) change(events, `old${number}`);
+  test("the live page's stream sends table snapshots, then changes", () => {
     const { client, stream } = open();
-    expect(client.words).toEqual(["hello", "names state", "events old2", "events old3", "events old4"]);
+    expect(client.words).toEqual(["hello", "names state", "events state"]);
     expect(client.received[1]?.data).toEqual({ items: ["a", "b"], last: true });
     change(names, "registered");
     stream.pump();
@@ -126,17 +124,17 @@ describe("the combined stream", () => {
     rows = ["c"];
     names.restart();
     stream.pump();
-    expect(client.words.slice(2)).toEqual(["names resync"]);
+    expect(client.words.slice(3)).toEqual(["names resync"]);
     for (let count = 0; count <= CAPACITY; count += 1) change(names, "more");
     stream.pump();
-    expect(client.words.slice(3)).toEqual(["names resync"]);
+    expect(client.words.slice(4)).toEqual(["names resync"]);
   });
 
   test("the live page's stream resends everything to a client with an invalid or outdated event id", () => {
     const { client } = open();
     names.restart();
     for (const id of [client.lastId, "0.0.0.aaaaaaaaaaaa", "x", "1", "999.999.aaaaaaaaaaaa"])
-      expect(open(id).client.words).toEqual(["hello", "names resync"]);
+      expect(open(id).client.words).toEqual(["hello", "names resync", "events resync"]);
   });
 
   test("the live page's stream finishes sending one table before it starts another", () => {
@@ -150,7 +148,7 @@ describe("the combined stream", () => {
     change(nodes, "up");
     client.room = 10;
     stream.pump();
-    expect(client.words.slice(3)).toEqual(["names resync", "names resync", "names resync", "nodes up"]);
+    expect(client.words.slice(4)).toEqual(["names resync", "names resync", "names resync", "nodes up"]);
   });
 
   test("the live page's event stream sends no resume id until the initial snapshots are complete", () => {
@@ -158,12 +156,12 @@ describe("the combined stream", () => {
     const client = new Client();
     client.room = 3;
     const { stream } = open(undefined, client);
-    change(events, "during");
+    change(names, "during");
     expect(client.words).toEqual(["hello", "names state", "names state"]);
     expect(client.lastId).toBeUndefined();
     client.room = 10;
     stream.pump();
-    expect(client.words.slice(3)).toEqual(["names state", "events during"]);
+    expect(client.words.slice(3)).toEqual(["names state", "events state", "names during"]);
     expect(client.lastId).toBeDefined();
   });
 });

@@ -1,7 +1,7 @@
 import { formatDuration, formatJson, formatList, pluralize, toPlainText } from "../text/format.js";
 import { escapeInvisible, nodeName, truncate } from "../text/safe-text.js";
 import { createElement, element, isInUse, keysInUse, reconcile, setText } from "../views/dom.js";
-import { SINGLETON_PREFIX } from "./internal-names.js";
+import { labelOfStrictName, SINGLETON_PREFIX } from "./internal-names.js";
 import { topMatches } from "./search.js";
 
 /**
@@ -43,7 +43,7 @@ export function drawNames(model, { canEvict, evict, nodeMs, text }) {
     const inUse = keysInUse(element(`${id}-rows`));
     const { count, first } = topMatches(listed, {
       text,
-      textsOf: (row) => [row.name, ...holdersOf(row).map(({ pid }) => pid)],
+      textsOf: (row) => [row.name, labelOf(row), ...holdersOf(row).map(({ pid }) => pid)],
       isBefore: (a, b) => a.name < b.name,
       isKept: ({ name }) => inUse.has(name),
       limit: MAX_NAMES,
@@ -65,6 +65,11 @@ export function drawNames(model, { canEvict, evict, nodeMs, text }) {
       );
     setText(element(noteId), notes.join(" "));
   }
+}
+
+/** @param {Row} row */
+function labelOf(row) {
+  return "holders" in row ? labelOfStrictName(row.name) : row.name;
 }
 
 /**
@@ -109,7 +114,7 @@ const renderedRows = new WeakMap();
  */
 function createNameRow(row, evict) {
   const rowElement = createElement("tr");
-  const bdi = createElement("bdi", "", truncate(escapeInvisible(row.name), NAME_CHARS));
+  const bdi = createElement("bdi", "", truncate(escapeInvisible(labelOf(row)), NAME_CHARS));
   bdi.title = truncate(escapeInvisible(row.name), 600);
   const holder = createElement("td", "holder", createElement("bdi"), createElement("small"));
   const last = createElement("td", evict === undefined ? "token" : "act");

@@ -8,7 +8,7 @@ import {
   userText,
 } from "../text/format.js";
 import { nodeName } from "../text/safe-text.js";
-import { isOneOffNode } from "./internal-names.js";
+import { isOneOffNode, labelOfStrictName } from "./internal-names.js";
 
 /**
  * @typedef {import("../text/format.js").Part} Part
@@ -19,14 +19,14 @@ import { isOneOffNode } from "./internal-names.js";
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, permit?: number, id: string, contenders: { pid: string, node: string }[],
- *   verdict: import("../text/format.js").Verdict, wentAway?: boolean, internal?: boolean }} TimelineEvent
+ *   verdict: import("../text/format.js").Verdict, wentAway?: boolean, internal?: boolean, evicted?: boolean }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
  * @property {number} key
  * @property {number} atMs
  * @property {Tone} tone
- * @property {Table | "clashes"} kind
+ * @property {Table | "clashes" | "updates"} kind
  * @property {boolean} isInternal true if it is about an internal group or a one-off command-line node
  * @property {number} count
  * @property {Part[]} parts
@@ -37,13 +37,13 @@ import { isOneOffNode } from "./internal-names.js";
  * @typedef {{ gained: number, lost: number, other: number }} EventCounts
  */
 
-/** Maximum entries and clashes that are kept for display. */
+/** Maximum entries of each kind, and clashes, that are kept for display. */
 const MAX_ENTRIES = 400;
 const MAX_CLASHES = 20;
 /** The outcome and the verdict of a clash count as the same clash if they arrive within this time. */
 const SAME_CLASH_MS = 10_000;
 const MAX_NAMES = 200;
-/** A name that is released and acquired again within `MOVE_MS` is shown as one move. Up to `MAX_ENDED` names are tracked. */
+/** A name that is released and acquired again within `MOVE_MS` is shown as one move. Up to `MAX_ENDED` names, and nodes, are tracked. */
 const MOVE_MS = 60_000;
 const MAX_ENDED = 10_000;
 /** Exit reasons that count as failures. */
@@ -61,7 +61,14 @@ export class Timeline {
   clashes = [];
   /** Number of events that the server skipped, because too many happened at once. */
   missed = 0;
+  /** True once the page or its server has dropped an old event for lack of room. */
+  isCut = false;
   #lastNumber = 0;
+  #lastAtMs = Number.NEGATIVE_INFINITY;
+  /** The number of entries in each room. @type {Map<string, number>} */
+  #roomSizes = new Map();
+  /** The nodes that are suspect or down, by id. @type {Map<string, Reason>} */
+  #lostNodes = new Map();
   #lastKey = 0;
   /** @type {Map<string, { node: string, pid: string, atMs: number, reason: Reason | undefined }>} */
   #ended = new Map();
@@ -73,21 +80,44 @@ export class Timeline {
     this.#lastNumber = 0;
   }
 
-  /** @param {TimelineEvent} timelineEvent */
-  add(timelineEvent) {
-    // After a reconnect, the server may resend recent events.
-    if (timelineEvent.number <= this.#lastNumber) return;
-    if (this.#lastNumber > 0 && timelineEvent.number > this.#lastNumber + 1) {
-      const missed = timelineEvent.number - this.#lastNumber - 1;
-      this.missed += missed;
-      this.#tally(Date.parse(timelineEvent.at), "other", missed);
+  /**
+   * Adds the events that the server still has, which are the latest of each kind.
+   *
+   * @param {readonly TimelineEvent[]} events oldest first
+   */
+  catchUp(events) {
+    const isNewServer = this.#lastNumber === 0;
+    const knownUntilMs = this.#lastAtMs;
+    for (const timelineEvent of events) {
+      if (isNewServer) {
+        // The page has missed nothing: these gaps are from before it connected.
+        if (timelineEvent.number > this.#lastNumber + 1) this.isCut = true;
+        // The page has the older events from its last server.
+        const isKnown = Date.parse(timelineEvent.at) <= knownUntilMs;
+        this.#lastNumber = isKnown ? timelineEvent.number : timelineEvent.number - 1;
+      }
+      this.add(timelineEvent);
     }
-    this.#lastNumber = timelineEvent.number;
-    const atMs = Date.parse(timelineEvent.at);
+  }
+
+  /** @param {TimelineEvent} received */
+  add(received) {
+    // After a reconnect, the server may resend recent events.
+    if (received.number <= this.#lastNumber) return;
+    const atMs = Date.parse(received.at);
+    if (this.#lastNumber > 0 && received.number > this.#lastNumber + 1) {
+      const missed = received.number - this.#lastNumber - 1;
+      this.missed += missed;
+      this.#tally(atMs, "other", missed);
+    }
+    this.#lastNumber = received.number;
+    this.#lastAtMs = atMs;
+    if (received.table === "nodes") this.#recordNode(received);
+    const timelineEvent = this.#interpret(received);
     const entry = this.#entryOf(timelineEvent, atMs);
     this.#tally(atMs, counterFor(entry.tone));
     this.#recordClash(timelineEvent, atMs);
-    const similar = this.#findMergeTarget(entry.mergeKey, atMs);
+    const similar = this.#findMergeTarget(entry, atMs);
     if (similar !== undefined) {
       similar.count += 1;
       if (similar.names.length < MAX_NAMES) similar.names.push(...entry.names);
@@ -96,14 +126,42 @@ export class Timeline {
     }
     this.#lastKey += 1;
     this.entries.unshift({ ...entry, key: this.#lastKey, atMs, count: 1 });
-    if (this.entries.length > MAX_ENTRIES) this.#dropOldest();
+    this.#makeRoom(roomOf(entry));
   }
 
-  /** Internal entries get at most half of the room, so that they cannot push out all that are shown by default. */
-  #dropOldest() {
-    const internal = this.entries.filter(({ isInternal }) => isInternal).length;
-    const isInternalFull = internal > MAX_ENTRIES / 2;
-    this.entries.splice(isInternalFull ? this.entries.findLastIndex(({ isInternal }) => isInternal) : -1, 1);
+  /** @param {string} room where an entry was just added */
+  #makeRoom(room) {
+    const size = this.#roomSizes.get(room) ?? 0;
+    if (size < MAX_ENTRIES) {
+      this.#roomSizes.set(room, size + 1);
+      return;
+    }
+    this.entries.splice(
+      this.entries.findLastIndex((entry) => roomOf(entry) === room),
+      1,
+    );
+    this.isCut = true;
+  }
+
+  /** @param {TimelineEvent} timelineEvent */
+  #recordNode({ event, id, reason }) {
+    this.#lostNodes.delete(id);
+    if (event !== "up") this.#lostNodes.set(id, reason ?? { kind: "nodeDown", node: id, cause: "silent" });
+    dropOldest(this.#lostNodes);
+  }
+
+  /**
+   * Fills in what the server's event does not say directly. A lease ends without a reason, so the state of its node tells.
+   *
+   * @param {TimelineEvent} timelineEvent
+   * @returns {TimelineEvent}
+   */
+  #interpret(timelineEvent) {
+    const { event, evicted, name, node, table } = timelineEvent;
+    if (evicted) return { ...timelineEvent, reason: { kind: "evicted" } };
+    if (table !== "strict-names") return timelineEvent;
+    const reason = event === "ended" ? this.#lostNodes.get(node) : undefined;
+    return { ...timelineEvent, name: labelOfStrictName(name), ...(reason && { reason }) };
   }
 
   /**
@@ -136,14 +194,16 @@ export class Timeline {
   /**
    * Finds a recent entry to merge with. It need not be the last: a lost node's names and memberships are removed interleaved.
    *
-   * @param {string} mergeKey
+   * @param {Pick<Entry, "kind" | "mergeKey" | "names">} added
    * @param {number} atMs
    */
-  #findMergeTarget(mergeKey, atMs) {
+  #findMergeTarget({ kind, mergeKey, names: [name = ""] }, atMs) {
     if (mergeKey === "") return undefined;
     for (const entry of this.entries.slice(0, MERGE_LOOKBACK)) {
       if (atMs - entry.atMs > MERGE_WINDOW_MS) return undefined;
       if (entry.mergeKey === mergeKey) return entry;
+      // The changes of one name's holder must stay in order.
+      if (entry.kind === kind && kind.endsWith("names") && entry.names.includes(name)) return undefined;
     }
     return undefined;
   }
@@ -184,7 +244,7 @@ export class Timeline {
   #entryOf(timelineEvent, atMs) {
     const { event, reason, scope, table } = timelineEvent;
     const { parts, tone } = this.#describe(timelineEvent, atMs);
-    const isNamed = table !== "nodes" && event !== "clash" && tone !== "moved";
+    const isMerged = table !== "nodes" && event !== "clash" && tone !== "moved";
     const subject = reason?.kind === "nodeDown" ? (reason.node ?? "") : timelineEvent.node;
     const isInternal = table === "nodes" ? isOneOffNode(timelineEvent.name) : timelineEvent.internal === true;
     return {
@@ -192,9 +252,9 @@ export class Timeline {
       isInternal,
       parts:
         scope === undefined || scope === "default" ? parts : [...parts, " (scope ", userText(scope), ")"],
-      kind: event === "clash" ? "clashes" : table,
-      mergeKey: isNamed ? [table, event, subject, reason?.kind, scope, isInternal].join(" ") : "",
-      names: isNamed ? [table === "groups" ? timelineEvent.group : timelineEvent.name] : [],
+      kind: event === "clash" ? "clashes" : event === "updated" ? "updates" : table,
+      mergeKey: isMerged ? [table, event, subject, reason?.kind, scope, isInternal].join(" ") : "",
+      names: [table === "groups" ? timelineEvent.group : timelineEvent.name],
     };
   }
 
@@ -252,8 +312,8 @@ export class Timeline {
    * @returns {{ tone: Tone, parts: Part[] }}
    */
   #describeRegistration(timelineEvent, atMs) {
-    const { event, name, node, permit = 0, pid, table } = timelineEvent;
-    const key = `${table} ${permit} ${name}`;
+    const { event, name, node, pid } = timelineEvent;
+    const key = nameKeyOf(timelineEvent);
     const before = this.#ended.get(key);
     this.#ended.delete(key);
     const isStrict = event === "granted";
@@ -272,7 +332,7 @@ export class Timeline {
       return { tone: "good", parts: [userText(name), " is with ", userText(nodeName(node)), " again", what] };
     const ms = atMs - before.atMs;
     const after = ms < 50 ? "" : `, after ${(ms / 1_000).toFixed(1)} s`;
-    const verb = FAILURES.has(before.reason?.kind ?? "") ? "failed over" : "moved";
+    const verb = isFailure(before.reason) ? "failed over" : "moved";
     /** @type {Part[]} */
     const from = before.node === node ? [] : [" from ", userText(nodeName(before.node))];
     const parts = [userText(name), ` ${verb}`, ...from, " to ", userText(nodeName(node)), what, after];
@@ -284,14 +344,40 @@ export class Timeline {
    * @param {TimelineEvent} timelineEvent
    * @param {number} atMs
    */
-  #recordEnd({ name, node, permit = 0, pid, reason, table }, atMs) {
-    const key = `${table} ${permit} ${name}`;
+  #recordEnd(timelineEvent, atMs) {
+    const { node, pid, reason } = timelineEvent;
+    const key = nameKeyOf(timelineEvent);
     this.#ended.delete(key);
     this.#ended.set(key, { node, pid, atMs, reason });
-    for (const oldest of this.#ended.keys()) {
-      if (this.#ended.size <= MAX_ENDED) return;
-      this.#ended.delete(oldest);
-    }
+    dropOldest(this.#ended);
+  }
+}
+
+/**
+ * Entries push out only those of their own room, so frequent ones never cost a rare one. Each choice of the page has its rooms.
+ *
+ * @param {Pick<Entry, "isInternal" | "kind" | "tone">} entry
+ */
+function roomOf({ isInternal, kind, tone }) {
+  if (isInternal) return "internal";
+  return tone === "moved" ? "moves" : kind;
+}
+
+/** @param {TimelineEvent} timelineEvent */
+function nameKeyOf({ name, permit = 0, scope, table }) {
+  return JSON.stringify([table, scope, permit, name]);
+}
+
+/** @param {Reason | undefined} reason */
+function isFailure(reason) {
+  return reason !== undefined && FAILURES.has(reason.kind) && reason.cause !== "left";
+}
+
+/** @param {Map<string, unknown>} ended */
+function dropOldest(ended) {
+  for (const oldest of ended.keys()) {
+    if (ended.size <= MAX_ENDED) return;
+    ended.delete(oldest);
   }
 }
 
@@ -377,5 +463,10 @@ function describeMerged(entry, timelineEvent) {
   ];
   const scopeSuffix = scope === undefined || scope === "default" ? [] : [" (scope ", userText(scope), ")"];
   if (reason?.kind === "nodeDown") return [`${what} of `, nodeLabel, " removed", ...examples, ...scopeSuffix];
-  return [`${what} ${verb} `, nodeLabel, ...examples, ...scopeSuffix];
+  return [
+    `${what} ${reason?.kind === "evicted" ? "evicted from" : verb} `,
+    nodeLabel,
+    ...examples,
+    ...scopeSuffix,
+  ];
 }

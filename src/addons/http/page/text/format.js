@@ -143,6 +143,7 @@ const END_REASONS = {
   leaseLost: "its lease was lost",
   noSuchProcess: "its process had ended",
   released: "it was released",
+  evicted: "it was evicted",
 };
 
 /**

@@ -1,25 +1,20 @@
-import { currentToken, requestJson, useToken } from "../network/api.js";
-import { userText } from "../text/format.js";
-import { escapeInvisible, nodeName } from "../text/safe-text.js";
-import { element, setParts, setText } from "./dom.js";
-
-/**
- * @typedef {import("../model/model.js").NameRow} NameRow
- */
+import { currentToken, useToken } from "../network/api.js";
+import { dialog, element, setText } from "./dom.js";
 
 const TOKEN_STORAGE_KEY = "rollcall.token";
 const TOKEN_FRAGMENT = "#token=";
+/** What a link, a header or a variable has before the token. A token has no spaces, and equals signs only at its end. */
+const BEFORE_TOKEN = /^.*(?:bearer\s+|=(?=[^=]))/i;
 /** What a header can carry. Proxies such as nginx refuse one of more than 8 KiB. */
 const SENDABLE_TOKEN = /^[\x21-\x7e]{0,8000}$/;
 const UNSENDABLE =
   "This is not a token. A token has at most 8,000 ASCII characters, and no spaces. Check for curly quotes, and paste it again.";
+const UNKNOWN = "The server does not know this token. It may have restarted, and made a new one.";
 
-/** Manages the access token from the server's link or from the user, kept while this tab is open, and the eviction dialog that needs it. */
+/** Manages the access token from the server's link or from the user, kept while this tab is open. */
 export class Access {
   #mayEvict = true;
   #onChange;
-  /** @type {{ row: NameRow, scope: string } | undefined} */
-  #pendingEviction;
 
   /** @param {() => void} onChange */
   constructor(onChange) {
@@ -31,20 +26,14 @@ export class Access {
       const token = takeLinkedToken();
       if (token !== undefined) this.#setToken(token);
     });
-    element("token-open").addEventListener("click", () => this.promptForToken());
+    element("token-open").addEventListener("click", () => this.#prompt());
     element("token-form").addEventListener("submit", (event) => {
       event.preventDefault();
-      this.#setToken(input.value.trim());
+      this.#setToken(input.value.trim().replace(BEFORE_TOKEN, ""));
       input.value = "";
     });
     element("token-forget").addEventListener("click", () => this.#setToken(""));
     element("token-cancel").addEventListener("click", () => dialog("token-dialog").close());
-    element("evict-cancel").addEventListener("click", () => dialog("evict-dialog").close());
-    element("evict-form").addEventListener("submit", (event) => {
-      event.preventDefault();
-      dialog("evict-dialog").close();
-      void this.#evict();
-    });
   }
 
   /** True if there is a token and no eviction with it was rejected. Only a rejection reveals a token's permissions. */
@@ -52,30 +41,22 @@ export class Access {
     return currentToken() !== undefined && this.#mayEvict;
   }
 
+  /** Stops offering evictions with this token. */
+  denyEviction() {
+    this.#mayEvict = false;
+    this.#onChange();
+  }
+
+  /** Asks for a token after the server has answered 401. Its own explanation is written for API clients. */
+  promptAfterRefusal() {
+    this.#prompt(currentToken() === undefined ? "This page needs a token." : UNKNOWN);
+  }
+
   /** @param {string} [reason] */
-  promptForToken(reason = "") {
+  #prompt(reason = "") {
     setText(element("token-why"), reason);
     element("token-forget").hidden = currentToken() === undefined;
     if (!dialog("token-dialog").open) dialog("token-dialog").showModal();
-  }
-
-  /**
-   * Asks the user to confirm an eviction.
-   *
-   * @param {NameRow} row
-   * @param {string} scope
-   */
-  confirmEvict(row, scope) {
-    this.#pendingEviction = { row, scope };
-    setParts(element("evict-words"), [
-      "Evict ",
-      userText(row.name),
-      " from ",
-      userText(nodeName(row.node)),
-      "?",
-    ]);
-    setParts(element("evict-holder"), [userText(row.pid)]);
-    dialog("evict-dialog").showModal();
   }
 
   /** @param {string} token */
@@ -90,7 +71,7 @@ export class Access {
    */
   #accept(token) {
     if (!SENDABLE_TOKEN.test(token)) {
-      this.promptForToken(UNSENDABLE);
+      this.#prompt(UNSENDABLE);
       return false;
     }
     useToken(token === "" ? undefined : token);
@@ -99,33 +80,6 @@ export class Access {
     dialog("token-dialog").close();
     return true;
   }
-
-  async #evict() {
-    if (this.#pendingEviction === undefined) return;
-    const { row, scope } = this.#pendingEviction;
-    // With the pid, a holder that took the name while the dialog was open keeps it.
-    const query = new URLSearchParams({ scope, pid: row.pid });
-    const outcome = await requestJson(`v1/names/${encodeURIComponent(row.name)}?${query}`, {
-      method: "DELETE",
-    }).then(
-      () => [" was evicted."],
-      (/** @type {import("../network/api.js").ApiError} */ { message, status }) => {
-        if (status === 401 || status === 403) {
-          this.#mayEvict = false;
-          this.#onChange();
-        }
-        const isRefused = status >= 400 && status < 500;
-        return [isRefused ? " was not evicted: " : " may or may not be evicted: ", escapeInvisible(message)];
-      },
-    );
-    setParts(element("said"), [userText(row.name), ...outcome]);
-    element("said").scrollIntoView({ block: "nearest" });
-  }
-}
-
-/** @param {string} id */
-function dialog(id) {
-  return /** @type {HTMLDialogElement} */ (element(id));
 }
 
 /** Takes the token out of the address bar, so that bookmarks, copied links and screenshots do not have it. */

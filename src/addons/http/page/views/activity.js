@@ -1,4 +1,3 @@
-import { topMatches } from "../model/search.js";
 import { describeVerdict, pluralize, toPlainText, userText } from "../text/format.js";
 import { createDecoration, createElement, element, reconcile, setParts, setText } from "./dom.js";
 
@@ -18,15 +17,11 @@ const TONE_ICONS = { good: "+", bad: "✕", warn: "?", calm: "·", clash: "≠",
  * @param {{ text: string, kind: string }} filter
  */
 export function drawTimeline(model, { kind, text }) {
-  const { missed } = model.timeline;
   const entries = model.timeline.entries.filter(({ isInternal }) => model.showsInternal || !isInternal);
-  const matchesKind = (/** @type {Entry} */ entry) =>
-    kind === "" || entry.kind === kind || (kind === "moves" && entry.tone === "moved");
-  const { first: shown } = topMatches(entries.filter(matchesKind), {
-    text,
-    textsOf: ({ names, parts }) => [toPlainText(parts), ...names],
-    limit: MAX_VISIBLE_ENTRIES,
-  });
+  const needle = text.toLowerCase();
+  // Unlike in the other lists, an exact match does not come first: the timeline is always in the order of time.
+  const matches = entries.filter((entry) => isOfKind(entry, kind) && mentions(entry, needle));
+  const shown = matches.slice(0, MAX_VISIBLE_ENTRIES);
   reconcile(
     element("timeline"),
     shown,
@@ -39,16 +34,36 @@ export function drawTimeline(model, { kind, text }) {
     },
     (item, { parts }) => setParts(item.children[1], parts),
   );
-  const note =
-    shown.length === 0
-      ? entries.length === 0
-        ? "No recent change of nodes, names or groups."
-        : "No matching events."
-      : "";
-  setText(
-    element("timeline-note"),
-    missed > 0 ? `${note} ${pluralize(missed, "event")} skipped, because too many came at once.` : note,
-  );
+  const { isCut, missed } = model.timeline;
+  const notes = [];
+  if (entries.length === 0) notes.push("No recent change of nodes, names or groups.");
+  else if (matches.length === 0) notes.push("No matching events.");
+  else if (matches.length > shown.length)
+    notes.push(
+      `Showing the latest ${shown.length} of ${pluralize(matches.length, "entry", "entries")}. Search to find others.`,
+    );
+  if (isCut) notes.push("Only the latest events of each kind are kept.");
+  if (missed > 0) notes.push(`${pluralize(missed, "event")} skipped, because too many came at once.`);
+  setText(element("timeline-note"), notes.join(" "));
+}
+
+/**
+ * Updates of metadata are listed only on request, because a program may make them all the time.
+ *
+ * @param {Entry} entry
+ * @param {string} kind the choice of the user
+ */
+function isOfKind(entry, kind) {
+  if (kind === "") return entry.kind !== "updates";
+  return kind === "moves" ? entry.tone === "moved" : entry.kind === kind;
+}
+
+/**
+ * @param {Entry} entry
+ * @param {string} needle in lower case
+ */
+function mentions({ names, parts }, needle) {
+  return needle === "" || [toPlainText(parts), ...names].some((text) => text.toLowerCase().includes(needle));
 }
 
 /** @param {number} atMs */

@@ -14,6 +14,11 @@ export function element(id) {
   return found;
 }
 
+/** @param {string} id */
+export function dialog(id) {
+  return /** @type {HTMLDialogElement} */ (element(id));
+}
+
 /**
  * @template {keyof HTMLElementTagNameMap} T
  * @param {T} tag

@@ -102,6 +102,35 @@ describe("the timeline", () => {
   });
 
   test.each([
+    ["is down", "down", silent("perth"), "failed over"],
+    ["is suspect", "suspect", undefined, "failed over"],
+    ["has left", "down", { ...silent("perth"), cause: "left" }, "moved"],
+    ["is back", "up", undefined, "moved"],
+  ])(
+    "the live page's timeline judges the move of a strict name whose node %s",
+    (_label, event, reason, verb) => {
+      const lease = (city: string) => ({ name: "ledger", node: nodeOf(city), pid: pidOf(city), token: "1" });
+      timeline.add(builder.event("nodes", "suspect", { id: nodeOf("perth"), name: "perth" }));
+      timeline.add(builder.event("nodes", event, { id: nodeOf("perth"), name: "perth", reason }));
+      timeline.add(builder.event("strict-names", "ended", lease("perth")));
+      timeline.add(builder.event("strict-names", "granted", lease("oslo")));
+      expect(words()[0]).toBe(`ledger ${verb} from perth to oslo, token 1`);
+    },
+  );
+
+  test("the live page's timeline takes only the newer events of another server", () => {
+    const other = new EventBuilder();
+    timeline.catchUp([builder.registered("a", "oslo")]);
+    const known = other.registered("a", "oslo");
+    other.skip(10);
+    other.atMs += 5_000;
+    timeline.restart();
+    timeline.catchUp([known, other.registered("b", "oslo")]);
+    expect(words()).toEqual(["b (AP) registered by oslo", "a (AP) registered by oslo"]);
+    expect([timeline.missed, timeline.isCut]).toEqual([0, true]);
+  });
+
+  test.each([
     [
       "the loser exits",
       { keep: pidOf("delhi"), losers: "exit" },

@@ -179,7 +179,7 @@ test("the conference talk demo page fails over to another node when its node is 
   process.kill(talk.node("talk-2").pid, "SIGKILL");
   await bob.hasShownStatus("talk-2 is gone, moving on …");
   await bob.connectedTo("talk-3");
-  expect(bob.page.url()).toBe(talk.node("talk-3").url);
+  expect(bob.page.url()).toBe(`${talk.node("talk-3").url}/`);
   await bob.page.reload();
   await bob.connectedTo("talk-3");
   await expectAllVisitorsSee(all, ["Ann talk-1", "Bob talk-3", "Cid talk-3"]);

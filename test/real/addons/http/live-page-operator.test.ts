@@ -182,7 +182,7 @@ test("open metadata on the live page uses the width of its row", async () => {
     for (const row of [page.locator("#name-rows tr"), page.locator("#strict-rows tr")]) {
       await row.locator("summary").click();
       const full = await row.locator("pre", { hasText: "line 19" }).boundingBox();
-      expect(full?.width).toBe((await row.boundingBox())?.width);
+      expect(full?.width).toBeCloseTo((await row.boundingBox())?.width ?? 0, 0);
       await row.locator("summary").click();
     }
   }

@@ -22,7 +22,5 @@ test("no link or path in the npm archive leads outside it", async () => {
   for (const kind of [/^README\.md$/, /^docs/, /^examples/, /^dist.*\.d\.ts$/, /^dist.*\.js$/])
     expect(links.filter(({ page }) => kind.test(page))).not.toEqual([]);
   const broken = links.filter((link) => tree.isBroken(link)).map(({ page, path }) => `${page}: ${path}`);
-  // That sentence says that the page is in the repository.
-  const allowed = "docs/benchmarks.md: docs/internals/benchmarks.md";
-  expect([...new Set(broken)].filter((link) => link !== allowed)).toEqual([]);
+  expect([...new Set(broken)]).toEqual([]);
 });

@@ -29,7 +29,7 @@ export const HOSTS: readonly Mutant[] = [
     tier: "hosts",
     edits: [
       {
-        file: "src/lease/quorum/server-link.ts",
+        file: "src/lease/quorum/server-session.ts",
         find: "last === undefined || this.#core.sharesClock",
         replace: "last === undefined",
       },

@@ -119,7 +119,7 @@ export const LEASES: readonly Mutant[] = [
     tier: "leases",
     edits: [
       {
-        file: `${QUORUM}/server-link.ts`,
+        file: `${QUORUM}/server-session.ts`,
         find: "sent.elapsedMs + lifeMs",
         replace: "this.#core.elapsedMs + lifeMs",
       },

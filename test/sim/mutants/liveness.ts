@@ -100,7 +100,7 @@ export const LIVENESS: readonly Mutant[] = [
     tier: "leases",
     edits: [
       {
-        file: "src/lease/quorum/server-link.ts",
+        file: "src/lease/quorum/server-session.ts",
         find: "sent.atMs + everyMs",
         replace: "sent.atMs + renewEveryMs",
       },
@@ -113,7 +113,7 @@ export const LIVENESS: readonly Mutant[] = [
     tier: "leases",
     edits: [
       {
-        file: "src/lease/quorum/server-link.ts",
+        file: "src/lease/quorum/server-session.ts",
         find: "stalledMs > 0 ? stalledMs + this.#core.requestMs : replyMs",
         replace: "replyMs",
       },

@@ -51,7 +51,7 @@ test.each([1, 2, 3, 4, 5, 6])(
         each.node === node && "command" in each.effect ? [each.effect.command] : [],
       );
       expect(answers).toEqual([...new Set(answers)]);
-      const retained = retainedBy(node.stateMachine, ["TaskSchedule", "ServerLink.#inFlight"]);
+      const retained = retainedBy(node.stateMachine, ["TaskSchedule", "ServerRequests.#inFlight"]);
       expect(retained.filter((field) => !PER_SERVER.test(field))).toEqual([]);
     }
     // A leaked vote or queue entry would force a new node to retry.

@@ -73,6 +73,11 @@ export interface NameContext {
   send(to: NodeId, message: NameMessage): void;
 }
 
+/** Reports that no registration uses this resolver any more. 0 stands for none. */
+export function forgetResolver(context: NameContext, resolver: number): void {
+  if (resolver !== 0) context.emit({ kind: "forgetResolver", resolver });
+}
+
 /** True if the peer is suspected and a command that started at `sinceMs` has already waited `arbiterTimeoutMs`. */
 export function hasTimedOutOn({ limits, node, nowMs }: NameContext, peer: NodeId, sinceMs: number): boolean {
   return nowMs - sinceMs >= limits.arbiterTimeoutMs && node.isSuspect(peer);

@@ -20,6 +20,7 @@ import { RemoteCommands } from "./commands/remote-commands.ts";
 import type { Task } from "./commands/task.ts";
 import { type NameContext, NameCounts, type ReadableNameTable } from "./context.ts";
 import type { NameMessage } from "./messages.ts";
+import { OwnEntries } from "./own-entries.ts";
 import {
   type HolderChange,
   type NameEntry,
@@ -44,6 +45,7 @@ export class NameMachine {
   readonly membership: ArbiterMembership;
   readonly #arbiter: Arbiter;
   readonly #claimer: Claimer<Task>;
+  readonly #entries: OwnEntries;
   readonly #owner: Owner;
   readonly #remoteCommands: RemoteCommands;
   readonly #participant: ClashParticipant;
@@ -87,15 +89,17 @@ export class NameMachine {
       this.counts[end.kind] += 1;
       return this.#owner.claimEnded(task, end);
     });
+    this.#entries = new OwnEntries(context);
     this.#owner = new Owner(
       context,
+      this.#entries,
       this.#claimer,
       (adopt, done) => this.#remoteCommands.request(nodeOfPid(adopt.pid), adopt, context.nowMs, done),
       namesHere,
     );
     this.#remoteCommands = new RemoteCommands(context, this.membership, this.#owner, budgets.served);
-    this.#participant = new ClashParticipant(context, this.#owner);
-    this.#coordinator = new ClashCoordinator(context, this.#owner, () => this.#scopeResolver);
+    this.#participant = new ClashParticipant(context, this.#entries);
+    this.#coordinator = new ClashCoordinator(context, this.#entries, () => this.#scopeResolver);
     this.#localCommands = new LocalCommands(context, this.#owner, this.#remoteCommands);
   }
 
@@ -244,7 +248,8 @@ export class NameMachine {
     this.#claimer.peerDown(node, nowMs);
     this.#remoteCommands.peerDown(node);
     this.#localCommands.remoteWrites.delete(node);
-    this.#owner.sweep();
+    this.#entries.sweep();
+    this.#owner.resumeQueues();
     this.#coordinator.sweep();
     this.#localCommands.wakeAll();
     this.#finishStep();
@@ -252,7 +257,7 @@ export class NameMachine {
 
   /** Prepares the exit of a local process. Returns true if it has entries left that the `exit` operation must remove. */
   prepareExit(pid: Pid, reason: ExitReason): boolean {
-    return this.#owner.prepareExit(pid, reason);
+    return this.#entries.prepareExit(pid, reason);
   }
 
   resolved(clash: string, outcome: ResolverReport, nowMs: number): void {
@@ -274,7 +279,8 @@ export class NameMachine {
     this.#arbiter.tick(nowMs);
     this.#remoteCommands.tick(nowMs);
     // Sweep on ticks rather than on every log entry, because a sweep scans all tombstones.
-    this.#owner.sweep();
+    this.#entries.sweep();
+    this.#owner.resumeQueues();
     this.#coordinator.tick(nowMs);
     this.#localCommands.wakeAll();
     this.#finishStep();
@@ -312,9 +318,10 @@ export class NameMachine {
 
   #processName(name: string): void {
     const { nowMs } = this.#context;
+    this.#entries.nameTouched(name);
     this.#owner.nameTouched(name);
     this.#localCommands.wake(name);
-    if (!this.#verdicts.isEmpty) this.#verdicts.dropIfEnded(name, this.#owner.entry(name));
+    if (!this.#verdicts.isEmpty) this.#verdicts.dropIfEnded(name, this.#entries.get(name));
     if (!this.#hasClashed) this.#hasClashed = this.#table.isContested(name);
     if (this.#hasClashed) this.#participant.nameTouched(name);
     this.#arbiter.nameTouched(name, nowMs);
@@ -379,7 +386,7 @@ export class NameMachine {
   /** Replies to an arbiter that asks whether a registration or claim of this node is still live. */
   #confirm(from: NodeId, message: Extract<NameMessage, { kind: "confirm" }>): void {
     const { scope, name, id, claim } = message;
-    const stands = claim === 0 ? this.#owner.entry(name)?.id === id : this.#claimer.isOpen(claim);
+    const stands = claim === 0 ? this.#entries.get(name)?.id === id : this.#claimer.isOpen(claim);
     this.#context.send(from, {
       kind: "confirmed",
       scope,

@@ -1,10 +1,10 @@
 import { compareText, type NodeId, type Pid } from "../../kernel/ids.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import { type Resendable, takeRetry } from "../../monitor/retries.ts";
-import type { Owner } from "../commands/owner.ts";
 import type { NameContext } from "../context.ts";
 import { MAX_PROMISE_REQUESTS } from "../limits.ts";
 import type { ClashMessage } from "../messages.ts";
+import type { OwnEntries } from "../own-entries.ts";
 import {
   byAge,
   type EntryRef,
@@ -80,7 +80,7 @@ interface Verdict {
  */
 export class ClashCoordinator {
   readonly #context: NameContext;
-  readonly #owner: Owner;
+  readonly #entries: OwnEntries;
   readonly #scopeResolver: () => number;
   /** Clashes being decided, by name. */
   readonly #decisions = new Map<string, Decision>();
@@ -91,9 +91,9 @@ export class ClashCoordinator {
   readonly #queue = new ClashQueue();
   #lastClashId = 0;
 
-  constructor(context: NameContext, owner: Owner, scopeResolver: () => number) {
+  constructor(context: NameContext, entries: OwnEntries, scopeResolver: () => number) {
     this.#context = context;
-    this.#owner = owner;
+    this.#entries = entries;
     this.#scopeResolver = scopeResolver;
   }
 
@@ -334,8 +334,8 @@ export class ClashCoordinator {
     this.#context.emit({
       kind: "resolve",
       clash: decision.clash,
-      resolver: this.#owner.resolverOf(decision.name) || this.#scopeResolver(),
-      definition: this.#owner.definitionOf(decision.name),
+      resolver: this.#entries.resolverOf(decision.name) || this.#scopeResolver(),
+      definition: this.#entries.definitionOf(decision.name),
       hasTakeover: replacedContenders(visible).length > 0,
       details: { name: decision.name, scope: this.#context.log.scope, contenders },
     });
@@ -370,7 +370,7 @@ export class ClashCoordinator {
 
   #commitKeepNone(decision: Decision, notify: boolean, nowMs: number): void {
     const { name } = decision;
-    const entry = this.#owner.entry(name);
+    const entry = this.#entries.get(name);
     const own = decision.contenders.find((contender) => contender.owner === this.#context.node.self);
     if (entry === undefined || own?.id !== entry.id) {
       this.#restart(decision, this.#context.table.visible(name), nowMs);
@@ -384,7 +384,7 @@ export class ClashCoordinator {
       winner: undefined,
       losers: "none",
     };
-    this.#owner.commitKeepNone(entry, losers, notify, settled);
+    this.#entries.commitKeepNone(entry, losers, notify, settled);
   }
 
   #sendPin(decision: Decision): void {

@@ -1,7 +1,7 @@
 import type { NodeId } from "../../kernel/ids.ts";
-import type { Owner } from "../commands/owner.ts";
 import type { NameContext } from "../context.ts";
 import type { ClashMessage } from "../messages.ts";
+import type { OwnEntries } from "../own-entries.ts";
 import { type EntryRef, sameRegistration, supersedesAll } from "../table/name-entry.ts";
 import { MAX_CONTENDERS } from "../table/name-ops.ts";
 
@@ -19,12 +19,12 @@ interface Promised {
  */
 export class ClashParticipant {
   readonly #context: NameContext;
-  readonly #owner: Owner;
+  readonly #entries: OwnEntries;
   readonly #promised = new Map<string, Promised>();
 
-  constructor(context: NameContext, owner: Owner) {
+  constructor(context: NameContext, entries: OwnEntries) {
     this.#context = context;
-    this.#owner = owner;
+    this.#entries = entries;
   }
 
   /** Number of promises to coordinators that are down. Must be 0, or those registrations could never be promised again. */
@@ -53,7 +53,7 @@ export class ClashParticipant {
   /** Drops the promise if its registration has ended. */
   nameTouched(name: string): void {
     const promised = this.#promised.get(name);
-    if (promised !== undefined && this.#owner.entry(name)?.id !== promised.id) this.#promised.delete(name);
+    if (promised !== undefined && this.#entries.get(name)?.id !== promised.id) this.#promised.delete(name);
   }
 
   peerDown(node: NodeId): void {
@@ -64,7 +64,7 @@ export class ClashParticipant {
 
   #promise(from: NodeId, message: Extract<ClashMessage, { kind: "promise" }>): void {
     const { scope, clash, name, id } = message;
-    const entry = this.#owner.entry(name);
+    const entry = this.#entries.get(name);
     const held = this.#promised.get(name);
     const position = this.#context.log.positionOf(this.#context.node.self);
     let kind: "promised" | "busy" | "gone" = "promised";
@@ -92,7 +92,7 @@ export class ClashParticipant {
   /** Commits a verdict, but only for the coordinator that holds the promise. If it was presumed dead, another may hold it now. */
   #commit(from: NodeId, message: Pin): void {
     const { scope, clash, name } = message;
-    const entry = this.#owner.entry(name);
+    const entry = this.#entries.get(name);
     const promised = this.#promised.get(name);
     const mine = promised?.clash === clash && promised.coordinator === from;
     const answer = (done: boolean) =>
@@ -110,7 +110,7 @@ export class ClashParticipant {
       );
       const how = message.how.kind === "exit" ? "clashExit" : "clashNotify";
       const isReplaced = (loser: EntryRef) => message.takenOver?.some((ref) => sameRegistration(ref, loser));
-      this.#owner.commitWinner(
+      this.#entries.commitWinner(
         entry,
         message.losers.map((loser) => ({ ...loser, how: isReplaced(loser) ? "takenOver" : how })),
         message.meta,

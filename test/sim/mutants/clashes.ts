@@ -23,7 +23,7 @@ export const CLASHES: readonly Mutant[] = [
     edits: [
       {
         file: "src/global/clash/clash-participant.ts",
-        find: "this.#owner.commitWinner(\n        entry,",
+        find: "this.#entries.commitWinner(\n        entry,",
         replace: "((..._: readonly unknown[]) => {})(\n        entry,",
       },
     ],
@@ -58,7 +58,7 @@ export const CLASHES: readonly Mutant[] = [
     name: "the newer holder of a name is terminated before the clash is resolved",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "const by = this.#context.table.superseder(entry, name);",
         replace:
           'const [oldest] = this.#context.table.visible(name);\n      const by =\n        this.#context.table.superseder(entry, name) ??\n        (oldest === undefined || oldest.owner === entry.owner\n          ? undefined\n          : { entry: oldest, how: "clashExit" as const });',

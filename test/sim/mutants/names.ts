@@ -13,9 +13,9 @@ export const NAMES: readonly Mutant[] = [
     name: "a cancelled registration is undone although another caller also requested it",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
-        find: "repeats.count > 0) repeats.count -= 1;",
-        replace: "repeats.count < 0) repeats.count -= 1;",
+        file: "src/global/own-entries.ts",
+        find: "repeats.count === 0) return entry;",
+        replace: "repeats.count >= 0) return entry;",
       },
     ],
     detectedBy: ["no name is released without a request"],
@@ -92,7 +92,7 @@ export const NAMES: readonly Mutant[] = [
       {
         file: "src/global/commands/owner.ts",
         find: "const replaced = collectSuperseded(end.current, table.supersededFor(command.name), ended, taken);",
-        replace: "const replaced: readonly Superseded[] = [];",
+        replace: "const replaced = EMPTY;",
       },
     ],
     detectedBy: [...DUPLICATE_HOLDER_RULES, "every request is answered"],
@@ -102,7 +102,7 @@ export const NAMES: readonly Mutant[] = [
     name: "releasing a name writes no tombstone for the registrations it superseded",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "if (supersedes.length > 0) this.#writeTombstone(",
         replace: "if (supersedes.length < 0) this.#writeTombstone(",
       },
@@ -258,7 +258,7 @@ export const NAMES: readonly Mutant[] = [
     name: "the winner of a name clash loses its metadata",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "meta: meta ?? entry.meta,",
         replace: "meta: meta ?? Value.undefined,",
       },
@@ -270,7 +270,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a metadata update is acknowledged but not applied",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "if (entry.meta.equals(meta)) return entry.sequence;",
         replace: "if (entry.meta.equals(meta) || meta !== entry.meta) return entry.sequence;",
       },
@@ -318,7 +318,7 @@ export const NAMES: readonly Mutant[] = [
     name: "a name's resolver is kept after the name is released",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "this.#setResolver(entry.name, 0);\n    this.#end(entry, reason);",
         replace: "this.#end(entry, reason);",
       },

@@ -6,12 +6,12 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     name: "a name's repeat-registration count outlives the registration",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "    this.#repeats.delete(name);\n    if (command.kind",
         replace: "    if (command.kind",
       },
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "    if (resolver === 0 && this.#repeats.size > 0) this.#repeats.delete(name);\n",
         replace: "",
       },
@@ -345,7 +345,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: 'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason });',
         replace:
           'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason: { kind: "normal" } });',
@@ -359,7 +359,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: "    if (resolver !== 0) this.#setResolver(name, resolver);\n",
         replace: "",
       },
@@ -372,7 +372,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/global/commands/owner.ts",
+        file: "src/global/own-entries.ts",
         find: 'if (command.kind !== "transfer") this.#setResolver(name, resolver);',
         replace:
           'if (command.kind !== "transfer") void (resolver !== 0 && this.#setResolver(name, resolver));',

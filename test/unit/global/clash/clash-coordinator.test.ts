@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { ClashCoordinator } from "../../../../src/global/clash/clash-coordinator.ts";
-import type { Owner } from "../../../../src/global/commands/owner.ts";
+import type { OwnEntries } from "../../../../src/global/own-entries.ts";
 import { nodeNamed, put, type RecordedTable } from "../entries.ts";
 import { FakeNameContext } from "../fake-name-context.ts";
 
@@ -17,7 +17,7 @@ describe("name clash coordinator", () => {
     ({ recorded } = context);
     coordinator = new ClashCoordinator(
       context,
-      { definitionOf: () => undefined, resolverOf: () => 0 } as unknown as Owner,
+      { definitionOf: () => undefined, resolverOf: () => 0 } as unknown as OwnEntries,
       () => 0,
     );
     recorded.apply(self, 1, put("x", { atMs: 1 }));

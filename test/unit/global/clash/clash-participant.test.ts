@@ -1,8 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { ClashParticipant } from "../../../../src/global/clash/clash-participant.ts";
-import type { Owner } from "../../../../src/global/commands/owner.ts";
 import type { NameContext } from "../../../../src/global/context.ts";
 import type { ClashMessage } from "../../../../src/global/messages.ts";
+import type { OwnEntries } from "../../../../src/global/own-entries.ts";
 import type { EntryRef } from "../../../../src/global/table/name-entry.ts";
 import type { NodeId } from "../../../../src/kernel/ids.ts";
 import { nodeNamed } from "../entries.ts";
@@ -15,8 +15,11 @@ function promised() {
   const [send, commitWinner] = [vi.fn(), vi.fn()];
   const log = { follows: () => false, positionOf: () => 9 };
   const context = { node: { self: a }, log, table: { entriesForName: () => [] }, send };
-  const owner = { entry: () => entry, commitWinner };
-  const participant = new ClashParticipant(context as unknown as NameContext, owner as unknown as Owner);
+  const entries = { get: () => entry, commitWinner };
+  const participant = new ClashParticipant(
+    context as unknown as NameContext,
+    entries as unknown as OwnEntries,
+  );
   const receive = (from: NodeId, kind: string, clash: string, fields = {}) => {
     const verdict = {
       contenders: [],

@@ -18,13 +18,13 @@ const B_WINS = put("x", { id: 1, atMs: 2, supersedes: [{ owner: a, id: 1, how: "
 function setUp(younger = put("x", { atMs: 2 })) {
   const context = new FakeNameContext(a);
   const { recorded } = context;
-  const owner = {
+  const entries = {
     definitionOf: () => undefined,
     resolverOf: () => 0,
-    entry: () => context.table.entryOf(a, "x"),
+    get: () => context.table.entryOf(a, "x"),
     commitKeepNone: vi.fn(),
   };
-  const coordinator = new ClashCoordinator(context, owner as never, () => 0);
+  const coordinator = new ClashCoordinator(context, entries as never, () => 0);
   const sent = () => context.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
   const receive = (from: NodeId, kind: string, fields = {}, nowMs = 0) => {
     const plain = { clash: FIRST, name: "x", id: 1, status: { kind: "promised" }, position: 1, known: [] };
@@ -49,7 +49,7 @@ function setUp(younger = put("x", { atMs: 2 })) {
   };
   apply(a, 1, put("x", { atMs: 1 }));
   apply(b, 1, younger);
-  return { apply, chooseB, context, coordinator, lockAll, owner, receive, recorded, sent, tick };
+  return { apply, chooseB, context, coordinator, lockAll, entries, receive, recorded, sent, tick };
 }
 
 test.each([
@@ -174,11 +174,11 @@ test.each([
 
 test("a clash resolver's decision to free a name is discarded if the coordinator's registration has changed meanwhile", () => {
   for (const isReplaced of [false, true]) {
-    const { apply, context, coordinator, lockAll, owner, sent } = setUp();
+    const { apply, context, coordinator, lockAll, entries, sent } = setUp();
     lockAll();
     if (isReplaced) apply(a, 2, put("x", { atMs: 1, serial: 2 }));
     coordinator.resolved(FIRST, { kind: "none", notify: true }, 0);
-    expect([sent(), context.counts.pins, coordinator.size, owner.commitKeepNone.mock.calls.length]).toEqual(
+    expect([sent(), context.counts.pins, coordinator.size, entries.commitKeepNone.mock.calls.length]).toEqual(
       isReplaced ? [[...RELEASED, "promise a"], 0, 1, 0] : [[], 1, 0, 1],
     );
   }
@@ -192,7 +192,7 @@ test("a coordinator releases a lock left over from an earlier name clash when th
 
 test("a coordinator forgets a committed name clash when the loser's node goes down", () => {
   const { apply, context, coordinator, lockAll, receive, sent } = setUp();
-  const retained = () => retainedBy(coordinator, ["FakeNameContext", "ClashCoordinator.#owner"]);
+  const retained = () => retainedBy(coordinator, ["FakeNameContext", "ClashCoordinator.#entries"]);
   lockAll();
   coordinator.resolved(FIRST, { kind: "failed" }, 0);
   sent();
@@ -208,8 +208,8 @@ test("a coordinator forgets a committed name clash when the loser's node goes do
 });
 
 test("a node that grants a lock for a name clash tells the coordinator which updates to replicate first", () => {
-  const { context, owner, recorded } = setUp();
-  const participant = new ClashParticipant(context, owner as never);
+  const { context, entries, recorded } = setUp();
+  const participant = new ClashParticipant(context, entries as never);
   recorded.apply(a, 6, put("y"));
   recorded.apply(b, 3, put("x", { id: 1, atMs: 2 }));
   participant.message(a, { kind: "promise", scope: "default", clash: FIRST, name: "x", id: 1 });

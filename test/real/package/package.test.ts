@@ -467,7 +467,8 @@ describe.concurrent("programs that use the installed package", () => {
   test("the installed package logs in with an NKey", async () => {
     const pair = nkeys.createUser();
     await using server = await NatsServer.start({
-      config: `authorization { users: [ { nkey: ${pair.getPublicKey()} } ] }`,
+      // On a busy machine, loading the signing code can take longer than the default of 2 s.
+      config: `authorization { timeout: 60, users: [ { nkey: ${pair.getPublicKey()} } ] }`,
     });
     expect(await node("nkey.mjs", server.url, new TextDecoder().decode(pair.getSeed()))).toEqual({
       answer: 42,

@@ -44,6 +44,8 @@ export class TalkPage implements Disposable {
   /** The frames that the page has sent on the talk channel, and that the test has not read yet. */
   readonly said: Frame[] = [];
   readonly hints: string[] = [];
+  /** The addresses that the page has gone to. */
+  readonly moves: string[] = [];
   shown: Visitor | undefined;
   #actions: UserActions | undefined;
   #connection: FakeWebSocket | undefined;
@@ -140,7 +142,13 @@ export class TalkPage implements Disposable {
       setItem: (key: string, value: string) => kept.set(key, value),
     });
     const origin = "http://127.0.0.1:4300";
-    vi.stubGlobal("location", { protocol: "http:", hostname: "127.0.0.1", origin, port: "4300" });
+    vi.stubGlobal("location", {
+      replace: (url: string) => this.moves.push(url),
+      protocol: "http:",
+      hostname: "127.0.0.1",
+      origin,
+      port: "4300",
+    });
     const site = { node: "talk-1", ports: [4300, 4301, 4302], origins: [origin] };
     vi.stubGlobal("fetch", async () => ({ json: async () => site }));
     vi.stubGlobal("talkPageView", {

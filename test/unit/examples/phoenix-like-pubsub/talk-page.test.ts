@@ -35,7 +35,7 @@ test("the example page does not resend values that it already sent in the join r
   expect([page.said, page.shown?.name]).toEqual([[], "Fig 1"]);
 });
 
-test("a visitor's actions during a failover are sent to the next node", async () => {
+test("a visitor's actions during a failover go along to the next node's page", async () => {
   using page = await TalkPage.open();
   const first = await page.says("phx_join");
   page.welcome(first, { name: "Fig 1" });
@@ -45,9 +45,7 @@ test("a visitor's actions during a failover are sent to the next node", async ()
   expect(second[4]).toMatchObject({ name: "Fig 1", rating: 3 });
   page.actions.rename("Ann");
   page.welcome(second, { name: "Fig 1" });
-  expect((await page.says("rename"))[4]).toEqual({ name: "Ann" });
-  runTimers();
-  expect(page.said).toEqual([]);
+  expect(page.moves.map(decodeURIComponent)).toEqual([expect.stringContaining('"name":"Ann","rating":3')]);
 });
 
 test("the example page resends unacknowledged changes when it rejoins after a channel crash", async () => {

@@ -1,22 +1,20 @@
 import { readFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { SkippedReporter } from "./scripts/skipped.ts";
 import { TEST_PATH } from "./scripts/test-needs.ts";
-import { projectOf, SLOW_TAG, type Suite, tagsFilterOf } from "./scripts/test-suites.ts";
+import { projectOf } from "./scripts/test-suites.ts";
 import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
 import { TEST_WORKER_FLAGS } from "./test/support/processes/node-flags.ts";
 
-// The `unit` project needs only Node.js and stays fast, so `npm run check` runs it. The `real` project starts servers
-// and OS processes.
+// The `unit` project needs only Node.js. The `real` project starts servers and OS processes.
 const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
 
 /** What `scripts/test.ts` has selected. Without it, Vitest finds all tests. */
 const { TEST_PLAN } = process.env;
-const plan: { files?: string[]; suite?: Suite; timeoutMs?: number } = TEST_PLAN
+const plan: { files?: string[]; timeoutMs?: number } = TEST_PLAN
   ? JSON.parse(readFileSync(TEST_PLAN, "utf8"))
   : {};
 const planned = (project: string) => plan.files?.filter((file) => projectOf(file) === project);
@@ -95,16 +93,8 @@ class LongestFirst extends BaseSequencer {
       ...take("real/"),
       ...LONG_UNIT.flatMap(take),
       ...left,
-    ].map(withTagsFilter);
+    ];
   }
-}
-
-/** The option `--tagsFilter` would apply to all files alike. */
-function withTagsFilter(file: TestSpecification): TestSpecification {
-  const path = relative(ROOT, file.moduleId).replaceAll(sep, "/");
-  const testTagsFilter = tagsFilterOf(plan.suite ?? "all", path);
-  // Vitest looks up each specification by its identity, so a copy would not run.
-  return testTagsFilter.length === 0 ? file : Object.assign(file, { testTagsFilter });
 }
 
 const ROOT = fileURLToPath(new URL(".", import.meta.url));
@@ -122,8 +112,6 @@ const server = { deps: { external: [BUILT_FILES, MUTANT_BUNDLES] } };
 
 const setupFiles = ["test/support/memory/leak-hooks.ts", "test/support/property-seed.ts"];
 
-const tags = [{ name: SLOW_TAG, description: "Runs in `npm run test:all`, but not in `npm test`." }];
-
 /** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
 const TIMEOUTS = { testTimeout: plan.timeoutMs ?? 600_000, hookTimeout: plan.timeoutMs ?? 600_000 };
 
@@ -140,7 +128,6 @@ export default defineConfig({
         test: {
           server,
           setupFiles,
-          tags,
           name: "unit",
           include: planned("unit") ?? unit,
           pool: "forks",
@@ -156,7 +143,6 @@ export default defineConfig({
         test: {
           server,
           setupFiles,
-          tags,
           name: "real",
           include: planned("real") ?? ["test/**/*.test.ts"],
           // Next.js takes about 400 MB, so only `npm run test:next` runs its tests.

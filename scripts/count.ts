@@ -13,7 +13,6 @@ export interface Report {
     readonly assertionResults: readonly {
       readonly status: string;
       readonly fullName: string;
-      readonly tags?: readonly string[];
       readonly failureMessages?: readonly string[] | null;
     }[];
   }[];

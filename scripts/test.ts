@@ -3,12 +3,11 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createWriteStream, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, constants, getPriority, setPriority } from "node:os";
-import { relative, sep } from "node:path";
 import { createInterface } from "node:readline";
 import { type Report, readReport, skippedFileLines, summarize } from "./count.ts";
 import { provideOptionalPrograms } from "./optional-programs.ts";
 import { needsOf, provideServers, whyUnmet } from "./test-needs.ts";
-import { filesOf, isLeftOut, projectOf, type Suite } from "./test-suites.ts";
+import { filesOf, projectOf, type Suite } from "./test-suites.ts";
 import "./follow-parent.js";
 
 const VITEST = ["node_modules/vitest/vitest.mjs", "run", "--mode", "built"];
@@ -39,7 +38,7 @@ const folder = `.tmp/tests/${suite}`;
 rmSync(folder, { recursive: true, force: true });
 mkdirSync(folder, { recursive: true });
 const timeoutMs = selected === "quick" ? QUICK_TIMEOUT_MS : undefined;
-writeFileSync(`${folder}/plan.json`, JSON.stringify({ files, suite: selected, timeoutMs }));
+writeFileSync(`${folder}/plan.json`, JSON.stringify({ files, timeoutMs }));
 const env = { ...process.env, TEST_PLAN: `${folder}/plan.json` };
 
 const children: ChildProcess[] = [];
@@ -64,7 +63,7 @@ const runs = await Promise.all([...new Set(files.map(projectOf))].map(runProject
 const report: Report = {
   numPassedTests: runs.reduce((sum, run) => sum + run.numPassedTests, 0),
   numFailedTests: runs.reduce((sum, run) => sum + run.numFailedTests, 0),
-  testResults: runs.flatMap((run) => run.testResults).map(withoutOtherSuite),
+  testResults: runs.flatMap((run) => run.testResults),
   skippedFiles,
 };
 writeFileSync(`${folder}/report.json`, JSON.stringify(report));
@@ -106,15 +105,6 @@ async function runProject(project: "unit" | "real"): Promise<Report> {
     ...run,
     testResults: [...run.testResults, { name: logFile, status: "failed", message, assertionResults: [] }],
   };
-}
-
-/** Vitest reports the tests of the other suite as skipped, which CI would count as failures. */
-function withoutOtherSuite(result: Report["testResults"][number]): Report["testResults"][number] {
-  const file = relative(process.cwd(), result.name).replaceAll(sep, "/");
-  const assertionResults = result.assertionResults.filter(
-    ({ status, tags = [] }) => status !== "skipped" || !isLeftOut(selected, file, tags),
-  );
-  return { ...result, assertionResults };
 }
 
 function showProgress(line: string): void {

@@ -18,12 +18,14 @@ jobs:
         os: [ubuntu-latest, macos-latest]
         node: [20, 24, 26]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 15
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
           node-version: ${{ matrix.node }}
+      - if: runner.os == 'Linux'
+        run: sudo apt-get update && sudo apt-get install -y postgresql
       - if: runner.os == 'macOS'
         run: brew install nats-server redis
       - run: npm ci
@@ -40,7 +42,7 @@ jobs:
       image: node:20-bookworm
       # Tests kill programs whose children must then be reaped.
       options: --init
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:

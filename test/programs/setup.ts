@@ -33,7 +33,7 @@ const STARTED_OFTEN = [
   "examples/todo-lists/site",
 ];
 
-/** The programs in `dist` that are bundled for tests. `package.test.ts` runs them unbundled. */
+/** The programs in `dist` that are bundled for tests. `package.slow.test.ts` runs them unbundled. */
 const SHIPPED = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/main", "tools/demo/node"];
 
 interface Paths {

@@ -3,7 +3,7 @@ import { join } from "node:path/posix";
 import { expect, test } from "vitest";
 import { LinkedTree } from "../support/docs/links.ts";
 
-/** The pages for users. `test/real/package/links.test.ts` checks their links in the npm archive. */
+/** The pages for users. `test/real/package/links.slow.test.ts` checks their links in the npm archive. */
 const USER_PAGE = /^(docs\/(guides\/)?[^/]+|CHANGELOG|SECURITY)\.md$/;
 
 const FILES = [

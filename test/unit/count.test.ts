@@ -47,9 +47,7 @@ test("skipped tests are counted by their reason", () => {
   ]);
 });
 
-test("the test run summary lists each failed test and the first line of its error just before the totals", {
-  tags: "slow",
-}, () => {
+test("the test run summary lists each failed test and the first line of its error just before the totals", () => {
   const assertionResults = [
     { status: "passed", fullName: "saves", failureMessages: [] },
     {

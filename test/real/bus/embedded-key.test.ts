@@ -4,13 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { embeddedBusWithLimits } from "../../../src/bus/embedded/bus.ts";
 import type { BrokerLimits } from "../../../src/bus/embedded/limits.ts";
 import type { Bus } from "../../../src/bus/port.ts";
-import {
-  busFromEnvironment,
-  embeddedBus,
-  natsBus,
-  optionsFromEnvironment,
-  startNode,
-} from "../../../src/index.ts";
+import { busFromEnvironment, embeddedBus, natsBus, optionsFromEnvironment } from "../../../src/index.ts";
 import { pack } from "../../../src/kernel/values/msgpack.ts";
 import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -18,8 +12,6 @@ import { answerTo, BUS_KEY } from "../../support/network/bus-key.ts";
 import { BusPeer } from "../../support/network/bus-peer.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { TcpProxy } from "../../support/network/tcp-proxy.ts";
-import { describeUnless } from "../../support/optional.ts";
-import { buildRelease, RELEASE, RELEASE_0_9_0, whyNoRelease } from "../../support/package/released-build.ts";
 import { SilentServer } from "../../support/servers/silent-server.ts";
 
 const WRONG_KEY = {
@@ -164,37 +156,5 @@ describe("a stranger on the port of the embedded bus", () => {
       expect(sent).toMatch(/^CONNECT \{"nonce":"[\w-]{22}","proof":"[\w-]{43}"\}\r\nPING\r\n$/);
     await stranger[Symbol.asyncDispose]();
     await eventually(() => node.connection.connected && leases.connection.connected);
-  });
-});
-
-describeUnless(whyNoRelease(RELEASE), `release ${RELEASE}`, () => {
-  test("an old and a new node share the bus, whichever hosts it", { tags: "slow" }, async () => {
-    const current = { embeddedBus, startNode };
-    const released: typeof current = await import(`${await buildRelease(RELEASE)}/index.js`);
-    for (const [first, second] of [
-      [released, current],
-      [current, released],
-    ] as const) {
-      const port = await freePort();
-      await using host = await first.startNode({ cluster: "mixed", bus: first.embeddedBus({ port }) });
-      await using guest = await second.startNode({ cluster: "mixed", bus: second.embeddedBus({ port }) });
-      expect(await guest.call(host.spawn(() => "met").pid, "?")).toBe("met");
-    }
-  });
-});
-
-describeUnless(whyNoRelease(RELEASE_0_9_0), `release ${RELEASE_0_9_0}`, () => {
-  test("an old and a new node refuse each other in both orders", { tags: "slow" }, async () => {
-    const current = { embeddedBus, startNode };
-    const released: typeof current = await import(`${await buildRelease(RELEASE_0_9_0)}/index.js`);
-    for (const [first, second] of [
-      [released, current],
-      [current, released],
-    ] as const) {
-      const port = await freePort();
-      await using _host = await first.startNode({ cluster: "mixed", bus: first.embeddedBus({ port }) });
-      const starting = second.startNode({ cluster: "mixed", bus: second.embeddedBus({ port }) });
-      await expect(starting).rejects.toThrow("incompatible version of the embedded bus");
-    }
   });
 });

@@ -32,21 +32,15 @@ test.each([
   ["no arguments", ["echo"], "[]\n"],
   ["separate arguments", ["echo", "apple", "-5", '{"a":1}'], '["apple",-5,{"a":1}]\n'],
   ["method name and arguments given as one JSON message", ['{"call":"echo","args":["pear"]}'], '["pear"]\n'],
-])(
-  "`call --service` passes command-line arguments to the service method: %s",
-  { tags: "slow" },
-  async (_, words, stdout) => {
-    expect(await run("call", "pricing", ...words, "--service")).toStrictEqual({
-      code: 0,
-      stdout,
-      stderr: "",
-    });
-  },
-);
+])("`call --service` passes command-line arguments to the service method: %s", async (_, words, stdout) => {
+  expect(await run("call", "pricing", ...words, "--service")).toStrictEqual({
+    code: 0,
+    stdout,
+    stderr: "",
+  });
+});
 
-test("`call --service --key` routes a key to the same service instance as the library API does", {
-  tags: "slow",
-}, async () => {
+test("`call --service --key` routes a key to the same service instance as the library API does", async () => {
   const define = (answer: number) => defineService("cache", { calls: { which: () => answer } });
   const instances = Array.from({ length: 8 }, (_, index) => shop.node.serve(define(index)));
   for (const key of ["a", "b", "c"]) {
@@ -65,7 +59,6 @@ test.each([
   ["a message to an unknown service", "send lost echo --timeout-ms 50", 3, /lost.* \(outcome: none\)\n$/],
 ])(
   "the CLI's error for a failed service request says whether the method may have run: %s",
-  { tags: "slow" },
   async (_, line, code, stderr) => {
     expect(await run(...line.split(" "), "--service")).toStrictEqual({
       code,
@@ -87,29 +80,24 @@ test.each([
     'call pricing {"call":"echo"} 1 --service',
     "too many arguments",
   ],
-])("the CLI rejects an invalid combination of arguments: %s", { tags: "slow" }, async (_, line, text) => {
+])("the CLI rejects an invalid combination of arguments: %s", async (_, line, text) => {
   expect(await run(...line.split(" "))).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
 });
 
 test.each([
   ["the string code", "SOLD_OUT"],
   ["the numeric code", "14"],
-])(
-  "`call --service` prints the code of an error that the method throws: %s",
-  { tags: "slow" },
-  async (_, code) => {
-    for (const flags of [[], ["--json"]])
-      expect(await run("call", "pricing", "refuse", code, "--service", ...flags)).toStrictEqual({
-        code: 1,
-        stdout: "",
-        stderr: `rollcall: The call to pricing.refuse() failed: refused (code: ${code}) (outcome: unknown)\n`,
-      });
-  },
-);
+])("`call --service` prints the code of an error that the method throws: %s", async (_, code) => {
+  for (const flags of [[], ["--json"]])
+    expect(await run("call", "pricing", "refuse", code, "--service", ...flags)).toStrictEqual({
+      code: 1,
+      stdout: "",
+      stderr: `rollcall: The call to pricing.refuse() failed: refused (code: ${code}) (outcome: unknown)\n`,
+    });
+});
 
 test.each(["call", "send"])(
   "the CLI suggests --service when an unknown recipient is a service's name: `rollcall %s`",
-  { tags: "slow" },
   async (command) => {
     expect(await run(command, "pricing", "echo")).toMatchObject({
       code: 3,
@@ -122,9 +110,7 @@ test.each(["call", "send"])(
   },
 );
 
-test("`send --service` exits once the method has started, and does not abort it", {
-  tags: "slow",
-}, async () => {
+test("`send --service` exits once the method has started, and does not abort it", async () => {
   expect(await run("send", "pricing", "work", "--service")).toStrictEqual({
     code: 0,
     stdout: "",
@@ -134,9 +120,7 @@ test("`send --service` exits once the method has started, and does not abort it"
   expect(jobs.map(({ aborted }) => aborted)).toEqual([false]);
 });
 
-test("the `services` command lists service instances, and each method's kind and call count", {
-  tags: "slow",
-}, async () => {
+test("the `services` command lists service instances, and each method's kind and call count", async () => {
   shop.node.serve(defineService("two\nlines", {}));
   const { code, stdout } = await run("services");
   expect(code).toBe(0);

@@ -36,7 +36,6 @@ test.each([
   ["no secret", ""],
 ])(
   "a node with %s cannot join the cluster or exchange data with it (guarantee X1)",
-  { tags: "slow" },
   async (_title, secret) => {
     const before = await droppedBy(cluster.running);
     const bus = natsBus({ servers: cluster.server.url });

@@ -66,9 +66,7 @@ test("messages between two processes arrive once and in order, however they are 
   expect(numbersFrom(received, target.ofC)).toStrictEqual(all);
 });
 
-test("messages stay in order and are not duplicated when the sender's bus connection drops (guarantee G2)", {
-  tags: "slow",
-}, async () => {
+test("messages stay in order and are not duplicated when the sender's bus connection drops (guarantee G2)", async () => {
   const target = await makeTarget("dropped");
   const count = 20_000;
   let isSending = true;

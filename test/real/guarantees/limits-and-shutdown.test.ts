@@ -157,9 +157,7 @@ describe("with small limits", () => {
     await expect(a.node.openScope("fourth")).rejects.toMatchObject(over("scopes"));
   });
 
-  test("every wait has a default timeout, and the number of pending requests is bounded (guarantee X2)", {
-    tags: "slow",
-  }, async () => {
+  test("every wait has a default timeout, and the number of pending requests is bounded (guarantee X2)", async () => {
     const pid = await c.node.spawn("hang", { concurrency: 100 });
     await expect(a.node.call(pid, 1)).rejects.toMatchObject({ code: "TIMEOUT", timeoutMs: LIMITS.callMs });
     const calls = Array.from({ length: LIMITS.pendingCalls + 5 }, () =>

@@ -109,9 +109,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     },
   );
 
-  test("a process can be monitored again after its unreachable node returns (guarantee M1)", {
-    tags: "slow",
-  }, async () => {
+  test("a process can be monitored again after its unreachable node returns (guarantee M1)", async () => {
     const pid = await c.node.spawn("echo");
     const first = await a.node.monitor(pid);
     await frozen(c, async () => {
@@ -182,7 +180,6 @@ describe("monitors with short timeouts and injected network faults", () => {
 
   test.each(["hung", "cut off"] as const)(
     "a %s node is declared down, and later rejoins with its names and groups (guarantee M2)",
-    { tags: "slow" },
     async (how) => {
       const id = cluster.id(c);
       const pid = await c.node.spawn("echo");
@@ -239,7 +236,6 @@ describe("monitors with short timeouts and injected network faults", () => {
 
   test.each(["is stopped", "blocks its event loop"] as const)(
     "a node does not declare its peers dead after it %s for longer than the failure timeout (guarantee M2)",
-    { tags: "slow" },
     async (how) => {
       const pid = await c.node.spawn();
       await c.node.register("outlived", pid);
@@ -273,9 +269,7 @@ describe("monitors with short timeouts and injected network faults", () => {
     await expect(a.node.call({ name: "no such" }, 1)).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
   });
 
-  test("a pending call rejects when the callee or its node exits (guarantee M4)", {
-    tags: "slow",
-  }, async () => {
+  test("a pending call rejects when the callee or its node exits (guarantee M4)", async () => {
     const d = await cluster.add("d");
     const [ends, killed] = [await d.node.spawn("hang"), await d.node.spawn("hang")];
     const [first, second] = [

@@ -30,9 +30,7 @@ describe("on three OS processes and a real nats-server", () => {
     await expectNoClash([a, b, c]);
   });
 
-  test("a race for a name has one winner while nodes join and leave gracefully (guarantee A1)", {
-    tags: "slow",
-  }, async () => {
+  test("a race for a name has one winner while nodes join and leave gracefully (guarantee A1)", async () => {
     const racers = await makeRacers([a, b, c]);
     const visitor = cluster.addWorker("visitor");
     let isVisited = true;
@@ -141,9 +139,7 @@ describe("on three OS processes and a real nats-server", () => {
     await a.node.unwatch(watch);
   });
 
-  test("every node purges a killed node's names, and its restart restores none of them (guarantee A5)", {
-    tags: "slow",
-  }, async () => {
+  test("every node purges a killed node's names, and its restart restores none of them (guarantee A5)", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.registerMany("killed-", 50, pid);
@@ -209,9 +205,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "waits"), undefined);
   });
 
-  test("waiting for replication blocks on an unresponsive node until that node is declared down (guarantee A2)", {
-    tags: "slow",
-  }, async () => {
+  test("waiting for replication blocks on an unresponsive node until that node is declared down (guarantee A2)", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     try {

@@ -230,9 +230,7 @@ describe("a partition that isolates one of three nodes, and then heals", () => {
 });
 
 describe("a partition into three single nodes", () => {
-  test("all nodes agree on a disputed name's holder after a three-way partition heals (guarantee A3)", {
-    tags: "slow",
-  }, async () => {
+  test("all nodes agree on a disputed name's holder after a three-way partition heals (guarantee A3)", async () => {
     cluster.forget();
     const held = await splitInThree("three", undefined);
     cluster.heal();
@@ -248,9 +246,7 @@ describe("a partition into three single nodes", () => {
     expect(losers, "each loser lost in one clash").toBe(2);
   });
 
-  test("if the node running a conflict resolver dies, the other nodes resolve the conflict (guarantee A3)", {
-    tags: "slow",
-  }, async () => {
+  test("if the node running a conflict resolver dies, the other nodes resolve the conflict (guarantee A3)", async () => {
     cluster.forget();
     const held = await splitInThree("orphaned", "never");
     cluster.heal();

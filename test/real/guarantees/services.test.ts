@@ -36,9 +36,7 @@ test.concurrent("calls wait rather than exceed a service instance's concurrency 
   expect([(await a.run("stats")).peak, (await b.run("stats")).peak]).toStrictEqual([2, 1]);
 });
 
-test.concurrent("a caller is not starved by another caller that keeps the only service instance busy (guarantee V5)", {
-  tags: "slow",
-}, async () => {
+test.concurrent("a caller is not starved by another caller that keeps the only service instance busy (guarantee V5)", async () => {
   await using cluster = newCluster();
   const [greedy, modest] = await Promise.all([cluster.caller(), cluster.caller()]);
   const a = await cluster.serve("a", { concurrency: 1 });

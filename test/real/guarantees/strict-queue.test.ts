@@ -8,7 +8,7 @@ import type { Worker } from "../../support/worker/worker-client.ts";
 const HOLD_MS = 20;
 const WAIT_MS = 60_000;
 
-// `test/unit/lease/quorum/contention.test.ts` checks waiting times and starvation in virtual time, on three and five servers.
+// `test/unit/lease/quorum/contention.slow.test.ts` checks waiting times and starvation in virtual time, on three and five servers.
 let strict: StrictCluster<4>;
 
 beforeAll(async () => {
@@ -59,7 +59,7 @@ test("16 clients waiting for one lease get it one at a time, in order (guarantee
   await strict.cluster.checkBugs();
 });
 
-// A real timer fires at once if its delay is too long. `test/unit/node/endless-waits.test.ts` waits for 60 days in virtual time.
+// A real timer fires at once if its delay is too long. `test/unit/node/endless-waits.slow.test.ts` waits for 60 days in virtual time.
 test("a waiter with an infinite timeout keeps its place (guarantee N7)", async () => {
   const [holder, first, second] = strict.cluster.workers;
   await holder.node.strictRegister("endless", undefined);

@@ -17,7 +17,6 @@ const own = ownedPerTest();
 describe.concurrent("a stalled holder of a lease-backed name", () => {
   test.each([1, 3])(
     "a stalled process learns that it lost its lease before handling messages, with %i lease server(s) (guarantees C1, C2)",
-    { tags: "slow" },
     async (servers) => {
       const resource = own(await FencedResource.start());
       const strict = own(await StrictCluster.start(2, SHORT_TTL_MS, {}, servers));
@@ -57,7 +56,7 @@ describe.concurrent("a stalled holder of a lease-backed name", () => {
   );
 });
 
-// `test/unit/lease/quorum/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
+// `test/unit/lease/quorum/contention.slow.test.ts` checks in virtual time that this takes at most one TTL plus a second.
 test.concurrent("a killed process's lease goes to another node, with a higher fencing token (guarantees C1, C2)", async () => {
   const strict = own(await StrictCluster.start(2, SHORT_TTL_MS));
   const [doomed, heir] = strict.cluster.workers;

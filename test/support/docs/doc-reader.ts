@@ -7,7 +7,7 @@ import { SHORT_LIVED_FLAGS } from "../processes/node-flags.ts";
 import { OsProcess } from "../processes/os-process.ts";
 
 /**
- * Shell wrappers for `node` and `npx`. Both use `exec`, so that signals reach the program itself. package.test.ts
+ * Shell wrappers for `node` and `npx`. Both use `exec`, so that signals reach the program itself. package.slow.test.ts
  * covers the real `npx`.
  */
 const SHIMS = {

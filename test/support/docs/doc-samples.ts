@@ -35,7 +35,7 @@ export function writeDocSamples(pages: readonly string[], folder: string): reado
     for (const [index, [, code = ""]] of [...markdownOf(page).matchAll(/```ts\n(.*?)```/gs)].entries()) {
       // That page's fragments are parts of other samples. `CHANNEL_PROGRAMS` has them as whole programs.
       if (page.endsWith("channels.md") && !code.startsWith("import ")) continue;
-      // `frameworks.test.ts` compiles these, because it installs the packages that they import.
+      // `frameworks.slow.test.ts` compiles these, because it installs the packages that they import.
       if (page.endsWith("frameworks.md")) continue;
       // A relative import means the page's first sample. `Document` is also a global of browsers.
       const module = code

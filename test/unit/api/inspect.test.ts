@@ -266,7 +266,7 @@ test.each([
   async function reject() {
     crash();
   },
-])("failures count calls and sends until they cease: %o", { tags: "slow" }, (fail) =>
+])("failures count calls and sends until they cease: %o", (fail) =>
   inCluster(async (a, b, sim) => {
     const Till = defineObject("till", { state: () => ({}), calls: { fail } });
     const Bank = defineService("bank", { calls: { fail } });

@@ -1,21 +1,9 @@
 import { expect, test } from "vitest";
 import { objectTypesOf, singletonsOf } from "../../../src/api/overview.ts";
-import { defineObject, type Key, memoryObjects } from "../../../src/index.ts";
+import { memoryObjects } from "../../../src/index.ts";
 import { Shells } from "../../support/clusters/shells.ts";
 import { setUp } from "../node/strict/fixture.ts";
-
-const Counter = defineObject("counter", {
-  state: (key: Key) => {
-    if (key === "broken") throw new Error("no such counter");
-    return { sum: 0 };
-  },
-  calls: {
-    add(self, by: number) {
-      self.state.sum += by;
-      return self.state.sum;
-    },
-  },
-});
+import { Counter } from "./overview-fixture.ts";
 
 test("the cluster overview on any node lists an object type's hosts, active objects and failures", async () => {
   const shells = new Shells("overview");
@@ -59,42 +47,6 @@ test("the cluster overview lists an unresponsive hosting node without its object
   shells.network.kill("a");
   const [type] = await shells.until(objectTypesOf(visitor));
   expect(type?.hosts).toMatchObject([{ node: a.id, active: null }]);
-});
-
-test("the cluster overview lists object types that were called but that no node hosts", {
-  tags: "slow",
-}, async () => {
-  const shells = new Shells("overview of missed types");
-  const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
-  const miss = async (type: string) => {
-    const call = b.call({ object: type, key: "x" }, { call: "add", args: [1] }, { timeoutMs: 100 });
-    await expect(shells.until(call)).rejects.toThrow("No node runs objects of type");
-  };
-  for (const type of ["counter", "countr"]) await miss(type);
-  await shells.run(2_000);
-  const types = async () =>
-    (await shells.until(objectTypesOf(visitor))).map(({ hosts, missedBy, type }) => [
-      type,
-      hosts.length,
-      missedBy,
-    ]);
-  expect(await types()).toEqual([
-    ["counter", 0, [b.id]],
-    ["countr", 0, [b.id]],
-  ]);
-  a.host(Counter);
-  await shells.run(1_000);
-  expect(await types()).toEqual([
-    ["counter", 1, []],
-    ["countr", 0, [b.id]],
-  ]);
-  // The list stays bounded, however many unknown types are called.
-  for (let number = 0; number < 30; number += 1) await miss(`made up ${number}`);
-  await shells.run(2_000);
-  expect(await types()).toHaveLength(17);
-  await shells.run(400_000);
-  expect(await types()).toEqual([["counter", 1, []]]);
-  expect(b.groups.list()).toEqual(["objects:counter"]);
 });
 
 test("the cluster overview lists a singleton's running node, its standbys and its start failures", async () => {

@@ -124,7 +124,7 @@ describe.each([false, true])("a replaced object type (stored: %s)", (isStored) =
     stop.abort();
   });
 
-  test("fires a distant alarm with the new code", { tags: "slow" }, async () => {
+  test("fires a distant alarm with the new code", async () => {
     const { cluster, counter, load } = await setUp(isStored);
     const rings: string[] = [];
     load("without onAlarm");
@@ -360,7 +360,7 @@ test("ready() ends at its timeout with the error of start, on abort, and when th
   expect(await cluster.until(stopped)).toBe("BUS_CLOSED");
 });
 
-test("reloads keep no old code in memory", { tags: "slow" }, async () => {
+test("reloads keep no old code in memory", async () => {
   const { cluster, node } = await setUp();
   const load = async (on: ClusterNode): Promise<WeakRef<object>> => {
     const code = () => undefined;

@@ -375,7 +375,7 @@ test("a node ignores monitor requests from a peer that is not up", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("a node keeps the exit reasons of its last 10,000 processes", { tags: "slow" }, () => {
+test("a node keeps the exit reasons of its last 10,000 processes", () => {
   const local = new LocalProcesses(makeNodeId("n", "0".repeat(17)));
   const pidOf = (serial: number): Pid => makePid(makeNodeId("n", "0".repeat(17)), serial);
   for (let serial = 1; serial <= MAX_EXIT_REASONS + 1; serial += 1) {

@@ -217,7 +217,7 @@ test.each(["drain", "stop"])(
 test.each([
   ["a late successor", 10, 5_000],
   ["a mailbox that outlasts the wait for a holder", 8_000, 0],
-])("refused sends to a strict name survive %s", { tags: "slow" }, async (_, handlerMs, vacantMs) => {
+])("refused sends to a strict name survive %s", async (_, handlerMs, vacantMs) => {
   const warnings = await run(async (sim, [a, b, c]) => {
     const handled: unknown[] = [];
     const handle = (message: unknown) => handled.push(message);

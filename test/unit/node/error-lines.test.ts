@@ -1,32 +1,7 @@
 import { expect, test } from "vitest";
-import { type ClusterNode, createPresence, createPubSub, defineObject } from "../../../src/index.ts";
-import { simulate } from "../../../src/testing.ts";
+import { createPresence, createPubSub, defineObject } from "../../../src/index.ts";
+import { fail, loggedBy, numbers } from "./error-lines-fixture.ts";
 
-type Workload = (node: ClusterNode, sleep: (ms: number) => Promise<unknown>) => Promise<unknown>;
-
-/** Returns the texts of the errors that a node logs. */
-async function loggedBy(workload: Workload): Promise<string[]> {
-  const texts: string[] = [];
-  const warn = ({ error }: { error?: unknown }): void => {
-    if (error !== undefined) texts.push(error instanceof Error ? error.message : String(error));
-  };
-  await simulate({
-    seeds: 1,
-    nodes: 1,
-    options: { logger: { debug() {}, info() {}, warn, error: warn } },
-    async workload(sim) {
-      await workload(sim.nodes[0] as ClusterNode, (ms) => sim.sleep(ms));
-      await sim.sleep(1_000);
-    },
-  });
-  return texts;
-}
-
-function fail(text: unknown): never {
-  throw new Error(String(text));
-}
-
-const numbers = (length: number): number[] => Array.from({ length }, (_, index) => index);
 const FIRST_FIVE = ["0", "1", "2", "3", "4"];
 
 test("a handler's errors hide neither another handler's nor onNotice's", async () => {
@@ -43,21 +18,6 @@ test("a handler's errors hide neither another handler's nor onNotice's", async (
     await node.drain();
   });
   expect(texts).toEqual([...FIRST_FIVE, "payout", "notice"]);
-});
-
-test("10,000 closures of one handler share a line a minute", { tags: "slow" }, async () => {
-  const texts = await loggedBy(async (node, sleep) => {
-    const processes = numbers(10_000).map(() => node.spawn(() => fail("chat")));
-    for (const process of processes) node.send(process, 1);
-    await sleep(100);
-    node.send(
-      node.spawn(() => fail("payout")),
-      1,
-    );
-    await sleep(61_000);
-    for (const process of processes) node.send(process, 1);
-  });
-  expect(texts).toEqual(["chat", "payout", "chat"]);
 });
 
 type Part = (message: unknown) => unknown;
@@ -107,15 +67,6 @@ test("a listener's errors do not hide another's", async () => {
     pubsub.broadcast("payouts", 1);
   });
   expect(texts).toEqual([...FIRST_FIVE, "payout"]);
-});
-
-test("each failing job of a family gets a line", { tags: "slow" }, async () => {
-  const keys = numbers(30).map(String);
-  const texts = await loggedBy(async (node, sleep) => {
-    node.singletons("sync", ({ key }) => fail(key), { keys: () => keys });
-    await sleep(30_000);
-  });
-  expect(new Set(texts)).toEqual(new Set(keys));
 });
 
 test("a one-way message to an object does not hide another method's error", async () => {

@@ -67,23 +67,19 @@ test("the first host with a higher deployment runs all objects", () =>
     expect([a, b, c].map((node) => node.stats().objects.active)).toEqual([0, 0, 8]);
   }));
 
-test(
-  "a host with a lower deployment gets no objects until the last higher one drains",
-  { tags: "slow" },
-  () =>
-    onThreeNodes(async ([a, b, c], sim) => {
-      const Cart = defineObject("cart", { state: () => 0, calls: { add: (self) => ++self.state } });
-      for (const node of [a, b]) node.host(Cart, { deployment: 2 });
-      const addToAll = () => Promise.all([..."abcdefgh"].map((key) => c.object(Cart, key).add()));
+test("a host with a lower deployment gets no objects until the last higher one drains", () =>
+  onThreeNodes(async ([a, b, c], sim) => {
+    const Cart = defineObject("cart", { state: () => 0, calls: { add: (self) => ++self.state } });
+    for (const node of [a, b]) node.host(Cart, { deployment: 2 });
+    const addToAll = () => Promise.all([..."abcdefgh"].map((key) => c.object(Cart, key).add()));
+    await addToAll();
+    c.host(Cart, { deployment: 1 });
+    const activeOnC: number[] = [];
+    for (const node of [a, b]) {
+      await node.drain();
+      await sim.sleep(15_000);
       await addToAll();
-      c.host(Cart, { deployment: 1 });
-      const activeOnC: number[] = [];
-      for (const node of [a, b]) {
-        await node.drain();
-        await sim.sleep(15_000);
-        await addToAll();
-        activeOnC.push(c.stats().objects.active);
-      }
-      expect(activeOnC).toEqual([0, 8]);
-    }),
-);
+      activeOnC.push(c.stats().objects.active);
+    }
+    expect(activeOnC).toEqual([0, 8]);
+  }));

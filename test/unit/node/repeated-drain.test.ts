@@ -32,7 +32,6 @@ test.each([
   [120_000, undefined, 120],
 ])(
   "deadlines of %i ms and, a second later, %s ms end a drain after %i s",
-  { tags: "slow" },
   async (firstMs, secondMs, seconds) => {
     await simulate({
       seeds: 1,

@@ -128,7 +128,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts.snapshots).toBe(1);
   });
 
-  test("a multi-part snapshot completes despite concurrent writes and lost parts", { tags: "slow" }, () => {
+  test("a multi-part snapshot completes despite concurrent writes and lost parts", () => {
     const keys = 40 * OPERATIONS_PER_MESSAGE;
     for (let value = 0; value < keys; value += 1) owner.replication.write({ key: `k${value}`, value });
     for (let value = 0; value <= RETAINED_OPERATIONS; value += 1)

@@ -26,17 +26,13 @@ describe("the example that tests a clash resolver", () => {
     expect(failure.log.some(({ what }) => /^the verdict on .*"losers"/.test(what))).toBe(true);
   });
 
-  test("the example clash resolver that merges shopping carts passes the simulation", {
-    tags: "slow",
-  }, async () => {
+  test("the example clash resolver that merges shopping carts passes the simulation", async () => {
     await expect(shopThroughPartitions(mergeCarts, 10)).resolves.toMatchObject({ seeds: 10 });
   });
 });
 
 describe("simulate", () => {
-  test("a lease never has two holders under simulated kills, pauses and partitions", {
-    tags: "slow",
-  }, async () => {
+  test("a lease never has two holders under simulated kills, pauses and partitions", async () => {
     let handedOn = 0;
     await simulate({
       seeds: 8,
@@ -131,9 +127,7 @@ describe("simulate", () => {
     });
   });
 
-  test("simulation.settle() waits for a node's name registrations even if that node is also a singleton's standby", {
-    tags: "slow",
-  }, async () => {
+  test("simulation.settle() waits for a node's name registrations even if that node is also a singleton's standby", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -176,25 +170,21 @@ describe("simulate", () => {
     ["a silently dropped connection", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],
     ["one-way message loss", (simulation) => simulation.deafen("n2", "n1")],
     ["a clogged link", (simulation) => simulation.clog("n2", "n1", 12_000)],
-  ])(
-    "peers notice a simulated fault and recover after heal(): %s",
-    { tags: "slow" },
-    async (_what, bringAbout) => {
-      await simulate({
-        seeds: 3,
-        async workload(simulation) {
-          const [first] = simulation.nodes;
-          bringAbout(simulation);
-          await simulation.eventually(
-            () => first?.nodes().every(({ name, state }) => name !== "n2" || state !== "up") === true,
-          );
-          simulation.heal();
-          await simulation.settle();
-          expect(first?.nodes()).toHaveLength(3);
-        },
-      });
-    },
-  );
+  ])("peers notice a simulated fault and recover after heal(): %s", async (_what, bringAbout) => {
+    await simulate({
+      seeds: 3,
+      async workload(simulation) {
+        const [first] = simulation.nodes;
+        bringAbout(simulation);
+        await simulation.eventually(
+          () => first?.nodes().every(({ name, state }) => name !== "n2" || state !== "up") === true,
+        );
+        simulation.heal();
+        await simulation.settle();
+        expect(first?.nodes()).toHaveLength(3);
+      },
+    });
+  });
 
   test.each<[string, RegExp, (simulation: Simulation) => unknown]>([
     [

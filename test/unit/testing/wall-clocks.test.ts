@@ -19,26 +19,23 @@ test("skews add up in both directions, and heal() undoes them", () =>
   }));
 
 describe.each([0, -10, 10])("on a clock that is skewed by %i days", (days) => {
-  test.each(["a call", "an import"])(
-    "an alarm from %s rings on time after earlier skips",
-    { tags: "slow" },
-    (source) =>
-      run(async (sim, node) => {
-        const rings: number[] = [];
-        const Reminder = defineObject("reminder", {
-          state: () => 0,
-          calls: { begin: (self) => self.alarm(DAY) },
-          onAlarm: () => void rings.push(Date.now()),
-        });
-        node.host(Reminder, { store: sim.objects });
-        await sim.sleep(DAY);
-        sim.skew(node, days * DAY);
-        await sim.sleep(DAY);
-        const alarmMs = Date.now() + (days + 1) * DAY;
-        if (source === "a call") await node.object(Reminder, "one").begin();
-        else await node.states(Reminder).import(JSON.stringify({ key: "one", state: 0, alarmMs }));
-        await sim.sleep(3 * DAY);
-        expect(rings).toEqual([expect.closeTo(alarmMs, -3)]);
-      }),
+  test.each(["a call", "an import"])("an alarm from %s rings on time after earlier skips", (source) =>
+    run(async (sim, node) => {
+      const rings: number[] = [];
+      const Reminder = defineObject("reminder", {
+        state: () => 0,
+        calls: { begin: (self) => self.alarm(DAY) },
+        onAlarm: () => void rings.push(Date.now()),
+      });
+      node.host(Reminder, { store: sim.objects });
+      await sim.sleep(DAY);
+      sim.skew(node, days * DAY);
+      await sim.sleep(DAY);
+      const alarmMs = Date.now() + (days + 1) * DAY;
+      if (source === "a call") await node.object(Reminder, "one").begin();
+      else await node.states(Reminder).import(JSON.stringify({ key: "one", state: 0, alarmMs }));
+      await sim.sleep(3 * DAY);
+      expect(rings).toEqual([expect.closeTo(alarmMs, -3)]);
+    }),
   );
 });

@@ -1,138 +1,37 @@
 import { inspect } from "node:util";
-import { connect as connectV3 } from "@nats-io/transport-node";
-import { connect, headers, type Msg, type NatsConnection } from "nats";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { z } from "zod";
-import {
-  type ClusterNode,
-  checked,
-  createPubSub,
-  defineError,
-  defineService,
-  InvalidArgumentError,
-  type NodeOptions,
-  natsBus,
-  startNode,
-} from "../../../../src/index.ts";
-import { type BridgeLimits, createBridge } from "../../../../src/nats.ts";
+import { headers } from "nats";
+import { expect, test } from "vitest";
+import { createPubSub, defineService, InvalidArgumentError, natsBus } from "../../../../src/index.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
 import { NatsServer, startNatsCluster } from "../../../support/servers/nats-server.ts";
+import {
+  ask,
+  client,
+  describeBridge,
+  failureDetection,
+  held,
+  hold,
+  log,
+  methods,
+  nodes,
+  range,
+  release,
+  request,
+  respond,
+  Shop,
+  server,
+} from "./bridge-fixture.ts";
 
-const CONFIG = `max_payload: 65536
-no_auth_user: node
-accounts {
-  NODES { users: [{ user: node, password: x }] }
-  APPS { users: [
-    { user: app, password: x }
-    { user: inboxless, password: x, permissions: { subscribe: ["orders"], publish: { deny: [">"] } } }
-    { user: mute, password: x, permissions: { publish: { deny: [">"] } } }
-    { user: limited, password: x, permissions: { subscribe: { deny: ["shop.echo"] }, publish: { deny: ["tax.>"] } } }
-  ] }
-}`;
-const SoldOut = defineError<string>("SOLD_OUT");
-const held: (() => void)[] = [];
-const hold = () => new Promise<void>((resolve) => held.push(resolve));
-const release = () => held.splice(0).map((resolve) => resolve());
-const Shop = defineService("shop", {
-  calls: {
-    echo: ({ meta }, ...args: unknown[]) => ({ args, meta }),
-    quote: checked(z.string(), (_context, item) => {
-      throw new InvalidArgumentError("item", item, `in\r\nstöck ${"x".repeat(300)}`);
-    }),
-    dated: checked(z.date().optional(), () => new Date(0)),
-    buy: (_context, size: number) => Promise.reject(new SoldOut("x".repeat(size))),
-    large: (_context, size: number) => "x".repeat(size),
-    hold,
-    unlisted: () => 1,
-  },
-  streams: {
-    async *items() {
-      yield 1;
-    },
-  },
-});
-const methods = ["echo", "quote", "dated", "buy", "large", "hold"] as const;
-
-let server: NatsServer;
-let client: NatsConnection;
-const cleanups: (() => Promise<unknown>)[] = [];
-const nodes: ClusterNode[] = [];
-const log: string[] = [];
-const write = (details: object, message: string) => log.push(`${message} ${inspect(details)}`);
-const logger = { debug: write, info: write, warn: write, error: write };
-const request = (subject: string, body: string | Uint8Array = "", more = {}) =>
-  client.request(subject, body, { timeout: 60_000, ...more });
-const ask = async <T>(subject: string, body = "") => (await request(subject, body)).json<T>();
 const isServed = (subject: string) =>
   request(subject).then(
     () => true,
     ({ code }) => code !== "503",
   );
-const range = (length: number) => Array.from({ length }, (_, index) => index);
 
-beforeAll(async () => {
-  server = await NatsServer.start({ config: CONFIG });
-  client = await connect({ servers: server.url, user: "app", pass: "x" });
-});
-afterEach(async () => {
-  release();
-  for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
-  log.length = 0;
-  nodes.length = 0;
-});
-afterAll(async () => {
-  await client.close();
-  await server[Symbol.asyncDispose]();
-});
-
-async function respond(subject: string, answer: (message: Msg) => unknown): Promise<void> {
-  const subscription = client.subscribe(subject, { callback: (_error, message) => answer(message) });
-  cleanups.push(() => subscription.drain());
-  await client.flush();
-}
-
-describe("the bridge with nats", () => testBridge(connect));
-describe("the bridge with @nats-io/transport-node", { tags: "slow" }, () => testBridge(connectV3));
-
-function testBridge(open: typeof connect | typeof connectV3): void {
-  async function start(
-    options: { node?: Partial<NodeOptions>; limits?: BridgeLimits; user?: string; port?: number } = {},
-  ) {
-    const { limits, port = server.port, user = "app" } = options;
-    const connection = await open({
-      servers: `127.0.0.1:${port}`,
-      user,
-      pass: "x",
-      maxReconnectAttempts: -1,
-      reconnectTimeWait: 20,
-    });
-    const node = await startNode({
-      cluster: "bridged",
-      failureDetection: { discoveryMs: 30 },
-      bus: natsBus({ servers: server.url }),
-      ...options.node,
-    });
-    cleanups.push(
-      () => connection.close(),
-      () => node.stop(),
-    );
-    nodes.push(node);
-    // Discovery is short, so on a busy machine a node may start before it has found the others.
-    const peers = nodes.filter(({ cluster }) => cluster === node.cluster);
-    node.groups.join("started", node.spawn());
-    await eventually(() => peers.length === 1 || node.groups.count("started") > 1);
-    return { node, connection, bridge: createBridge(node, { connection, logger, limits }) };
-  }
-
-  async function startShop(options?: Parameters<typeof start>[0]) {
-    const started = await start(options);
-    started.node.serve(Shop);
-    return { ...started, intake: await started.bridge.expose(Shop, { methods }) };
-  }
-
+describeBridge(({ start, startShop }) => {
   test("only listed methods are reachable, and bad options are refused (guarantee B1)", async () => {
     const { bridge } = await startShop();
     expect([await isServed("shop.echo"), await isServed("shop.unlisted")]).toEqual([true, false]);
@@ -261,55 +160,6 @@ function testBridge(open: typeof connect | typeof connectV3): void {
       expect(log).toEqual([]);
     },
   );
-
-  test("the bridge relays another node's answer after acceptMs", { tags: "slow" }, async () => {
-    const [{ bridge, node }, other] = [await start(), await start()];
-    other.node.serve(Shop);
-    await bridge.expose(Shop, { methods });
-    const slow = ask("shop.hold");
-    await eventually(() => held.length === 1);
-    const { pid } = node.spawn(() => {});
-    const drained = node.drain({ acceptMs: 0, deadlineMs: 60_000 });
-    await eventually(() =>
-      other.node.call(pid, 0).then(
-        () => false,
-        ({ code }) => code === "NODE_DOWN",
-      ),
-    );
-    release();
-    expect(await slow).toBeNull();
-    await drained;
-    expect(log).toEqual([]);
-  });
-
-  test("a feed delivers its queued messages after acceptMs", { tags: "slow" }, async () => {
-    const { bridge, connection, node } = await start();
-    const got: unknown[] = [];
-    await bridge.feed("orders", "orders", (index) => got.push(index));
-    for (const index of range(1_000)) connection.publish("orders", String(index));
-    await node.drain({ acceptMs: 0 });
-    expect(got).toEqual(range(1_000));
-  });
-
-  test("a close loses nothing while the event loop is blocked (guarantees B7, B10)", {
-    tags: "slow",
-  }, async () => {
-    await using proxy = await TcpProxy.start(server.port);
-    const { bridge, intake } = await startShop({ port: proxy.port });
-    const got: unknown[] = [];
-    const feed = await bridge.feed("orders", "orders", (index) => got.push(index));
-    proxy.holdReplies();
-    client.publish("orders", "1");
-    const reply = ask("shop.large", "1");
-    await client.flush();
-    const closed = Promise.all([intake.close(), feed.close()]);
-    await new Promise(setImmediate);
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2_100);
-    proxy.heal();
-    await closed;
-    expect(got).toEqual([1]);
-    expect(await reply).toBe("x");
-  });
 
   test("a stop unsubscribes, and leaves the connection open (guarantee B7)", async () => {
     const { bridge, connection, node } = await startShop();
@@ -465,45 +315,6 @@ function testBridge(open: typeof connect | typeof connectV3): void {
     await connection.close();
   });
 
-  const failureDetection = { discoveryMs: 30, heartbeatMs: 100, suspectAfterMs: 500, deadAfterMs: 1_000 };
-
-  test.each([
-    ["bridge", "app", "app"],
-    ["bus", "app", "app"],
-    ["machine", "app", "app"],
-    ["bus", "inboxless", "inboxless"],
-    ["bus", "inboxless", "app"],
-    ["bus", "app", "mute"],
-  ])(
-    "a feed is whole and repeats nothing if its reader's %s stalls, as %s and %s (guarantee B10)",
-    { tags: "slow" },
-    async (part, user, standbyUser) => {
-      await using proxy = await TcpProxy.start(server.port);
-      const bus = natsBus({ servers: `127.0.0.1:${part === "bridge" ? server.port : proxy.port}` });
-      const port = part === "bus" ? server.port : proxy.port;
-      const reader = await start({ user, port, node: { name: "a", bus, failureDetection } });
-      const standby = await start({ user: standbyUser, node: { name: "b", failureDetection } });
-      const got: number[] = [];
-      const collect = (index: unknown) => index !== undefined && got.push(Number(index));
-      const intake = await reader.bridge.feed("orders", "orders", collect);
-      await standby.bridge.feed("orders", "orders", (index) => collect(index) || void hold());
-      expect.soft(log.join().includes("_INBOX.rollcall-feed.*")).toBe(user !== "app");
-      // A monitoring subscriber turns "no responders" into silence.
-      if (user !== standbyUser) await respond("_INBOX.>", () => {});
-      proxy.stall();
-      await eventually(() => {
-        client.publish("orders");
-        return held.length > 0;
-      });
-      for (const index of range(100)) client.publish("orders", String(index));
-      await eventually(() => got.length >= 100);
-      proxy.heal();
-      await reader.connection.flush();
-      await intake.close();
-      expect(got.toSorted((left, right) => left - right)).toEqual(range(100));
-    },
-  );
-
   test.each([
     ["delivers its backlog if its successor is on the same", 0, range(200)],
     ["drops its backlog if its successor is on another", 1, range(200).slice(100)],
@@ -535,17 +346,6 @@ function testBridge(open: typeof connect | typeof connectV3): void {
     expect(log.join()).toContain("another node may have delivered it");
   });
 
-  test("a feed needs one free subscription, on a standby too (guarantee B13)", { tags: "slow" }, async () => {
-    await using small = await NatsServer.start({ config: "max_subscriptions: 1" });
-    const { bridge, connection } = await start({ port: small.port });
-    const alone = await bridge.feed("alone", "news", hold);
-    connection.publish("news");
-    await eventually(() => held.length === 1);
-    await (await start()).bridge.feed("orders", "orders", hold);
-    await expect(bridge.feed("orders", "orders", hold)).rejects.toMatchObject({ code: "UNAUTHORIZED" });
-    await Promise.race([alone.close(), connection.close()]);
-  });
-
   test("a handover skips a frozen standby (guarantee B10)", async () => {
     await using proxy = await TcpProxy.start(server.port);
     const join = async (name: string, port = server.port) => {
@@ -560,60 +360,6 @@ function testBridge(open: typeof connect | typeof connectV3): void {
     await client.flush();
     proxy.heal();
     await eventually(() => held.length === 1);
-  });
-
-  test("a new node gets a whole feed after two readers froze (guarantee B10)", { tags: "slow" }, async () => {
-    await using first = await TcpProxy.start(server.port);
-    await using second = await TcpProxy.start(server.port);
-    for (const proxy of [first, second, undefined]) {
-      // With a bus of its own, a node has seen no earlier reader.
-      const own = await NatsServer.start();
-      cleanups.push(async () => own[Symbol.asyncDispose]());
-      const bus = natsBus({ servers: own.url });
-      nodes.length = 0;
-      const { bridge } = await start({ port: (proxy ?? server).port, node: { bus } });
-      await bridge.feed("orders", "orders", hold);
-      proxy?.stall();
-    }
-    for (const _ of range(100)) client.publish("orders");
-    await eventually(() => held.length === 100);
-  });
-
-  test("a node that starts in a split repeats nothing after an earlier takeover (guarantee B10)", {
-    tags: "slow",
-  }, async () => {
-    await using proxy = await TcpProxy.start(server.port);
-    await using otherSide = await NatsServer.start();
-    const got: unknown[] = [];
-    const collect = (index: unknown) => got.push(index);
-    const lost = await start({ port: proxy.port });
-    await lost.bridge.feed("orders", "orders", collect);
-    const first = await (await start()).bridge.feed("orders", "orders", collect);
-    proxy.stall();
-    await eventually(() => {
-      client.publish("orders");
-      return got.length > 0;
-    });
-    proxy.cut();
-    nodes.length = 0;
-    const { bridge } = await start({ node: { bus: natsBus({ servers: otherSide.url }) } });
-    const second = await bridge.feed("orders", "orders", collect);
-    for (const index of range(100)) client.publish("orders", String(index));
-    await client.flush();
-    await Promise.all([first.close(), second.close()]);
-    expect(got.filter((index) => index !== undefined).sort()).toEqual(range(100).sort());
-  });
-
-  test("a reader that was blocked but not replaced loses nothing (guarantee B9)", {
-    tags: "slow",
-  }, async () => {
-    const { bridge, connection } = await start({ limits: { pendingMessages: 10 } });
-    const got: unknown[] = [];
-    const intake = await bridge.feed("orders", "orders", (index) => got.push(index));
-    for (const index of range(100)) connection.publish("orders", String(index));
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3_100);
-    await intake.close();
-    expect(got).toEqual(range(100));
   });
 
   test("a feed resumes without duplicates after all nodes were disconnected (guarantee B13)", async () => {
@@ -743,4 +489,4 @@ function testBridge(open: typeof connect | typeof connectV3): void {
     expect(log).toEqual([expect.stringContaining("lost its connection")]);
     await expect(bridge.expose(Shop, { methods })).rejects.toMatchObject({ code: "BUS_CLOSED" });
   });
-}
+});

@@ -75,7 +75,7 @@ describe.concurrent("emits", () => {
     expect(far.heard).toStrictEqual(near.heard);
   });
 
-  test("Socket.IO messages of several megabytes arrive in order", { tags: "slow" }, async () => {
+  test("Socket.IO messages of several megabytes arrive in order", async () => {
     const nats = fixture().own(await NatsServer.start({ config: `max_payload: ${128 * 1024}` }));
     const [a, b] = await fixture().pair({ busPort: nats.port });
     const guest = await fixture().guest(b);

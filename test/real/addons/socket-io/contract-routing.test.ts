@@ -29,7 +29,7 @@ describe.concurrent("routing", () => {
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
   });
 
-  test("io.emit() publishes one copy for each other server", { tags: "slow" }, async () => {
+  test("io.emit() publishes one copy for each other server", async () => {
     const [a, b, c] = await fixture().trio();
     const guests = await Promise.all([a, b, b, c].map((site) => fixture().guest(site)));
     await using observer = await BusObserver.start(`nats://127.0.0.1:${fixture().natsPort}`);

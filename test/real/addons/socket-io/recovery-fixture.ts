@@ -25,6 +25,7 @@ const CURRENT = { createAdapter, natsBus, startNode };
 
 /** `adapterOf` refuses the adapter of another version. */
 export const adapterIn = (io: Server) => io.sockets.adapter as ReturnType<typeof adapterOf>;
+export const statsOf = ({ io }: Host) => adapterIn(io).stats();
 
 export interface Host {
   readonly io: Server;

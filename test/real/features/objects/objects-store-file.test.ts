@@ -66,9 +66,7 @@ describe("the file store on disk", () => {
     await Promise.all(points.map((point) => expectKept(join(folder, `${point}`), "home", linesOf(point))));
   });
 
-  test("processes that share a file store lose nothing when killed repeatedly", {
-    tags: "slow",
-  }, async () => {
+  test("processes that share a file store lose nothing when killed repeatedly", async () => {
     const random = new SeededRandom("killed");
     const writers: OsProcess[] = [];
     const takePart = async (who: string): Promise<void> => {

@@ -28,24 +28,20 @@ test.each([
   ["n1", 300],
   ["n2", 300],
   ["n2", 2_000],
-])(
-  "a forwarded long poll succeeds although %s loses the bus for %i ms",
-  { tags: "slow" },
-  async (node, cutMs) => {
-    await simulate({
-      seeds: 1,
-      nodes: 2,
-      async workload(sim) {
-        await using session = await openSession(sim);
-        const [response] = await Promise.all([
-          fetch(`${session.url}/events?waitMs=400`),
-          cut(sim, node, cutMs),
-        ]);
-        expect(await response.json()).toMatchObject({ events: [] });
-      },
-    });
-  },
-);
+])("a forwarded long poll succeeds although %s loses the bus for %i ms", async (node, cutMs) => {
+  await simulate({
+    seeds: 1,
+    nodes: 2,
+    async workload(sim) {
+      await using session = await openSession(sim);
+      const [response] = await Promise.all([
+        fetch(`${session.url}/events?waitMs=400`),
+        cut(sim, node, cutMs),
+      ]);
+      expect(await response.json()).toMatchObject({ events: [] });
+    },
+  });
+});
 
 test.each([
   ["is answered after a short disconnect", 300, { result: 1 }],

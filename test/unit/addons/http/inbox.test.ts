@@ -68,9 +68,7 @@ describe("HTTP session inboxes", () => {
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
-  test("an HTTP session's inbox handles the acknowledgement of about 300,000 events at once", {
-    tags: "slow",
-  }, () => {
+  test("an HTTP session's inbox handles the acknowledgement of about 300,000 events at once", () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);

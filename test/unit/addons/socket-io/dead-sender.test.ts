@@ -43,7 +43,7 @@ async function countVisits(work: () => Promise<unknown>): Promise<number> {
   return visits;
 }
 
-test("a recovery does not visit the other sessions that wait for a dead emitter", { tags: "slow" }, () =>
+test("a recovery does not visit the other sessions that wait for a dead emitter", () =>
   simulate({
     seeds: 1,
     async workload(sim) {
@@ -81,5 +81,4 @@ test("a recovery does not visit the other sessions that wait for a dead emitter"
       expect(visits).toBeGreaterThan(0);
       expect(visits).toBeLessThan(20 * NAMESPACES.length);
     },
-  }),
-);
+  }));

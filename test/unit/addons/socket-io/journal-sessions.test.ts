@@ -40,9 +40,7 @@ test("Socket.IO session recovery does not replay a broadcast to clients that wer
   expect(missed).toEqual([["without except"], [], ["without except", "with except"]]);
 });
 
-test("a busy Socket.IO session keeps its missed events when it changes servers together with 4,000 idle sessions", {
-  tags: "slow",
-}, () => {
+test("a busy Socket.IO session keeps its missed events when it changes servers together with 4,000 idle sessions", () => {
   const { emit, journal, open } = setUp();
   const quiet = Array.from({ length: 4_000 }, (_, index) => open(`quiet ${index}`));
   const busy = open("busy", "feed");

@@ -33,7 +33,7 @@ test("a method and self.signal outlive a call's timeout, until the object stops"
     },
   }));
 
-test("more alarms run at once than a host loads at once", { tags: "slow" }, () =>
+test("more alarms run at once than a host loads at once", () =>
   simulate({
     seeds: 1,
     nodes: 1,
@@ -58,5 +58,4 @@ test("more alarms run at once than a host loads at once", { tags: "slow" }, () =
       await sim.sleep(90_000);
       expect(alarms).toEqual({ running: 0, most: 300 });
     },
-  }),
-);
+  }));

@@ -37,7 +37,7 @@ test.each(["self.end()", "the drain of its last host"])("%s loses an object's st
 test.each([
   ["stop", 0],
   ["drain", 1],
-] as const)("%s() during a save runs self.after %i times", { tags: "slow" }, (leave, times) =>
+] as const)("%s() during a save runs self.after %i times", (leave, times) =>
   onThreeNodes(async ([a, b], sim) => {
     const effect = vi.fn();
     const Counter = defineObject("counter", {

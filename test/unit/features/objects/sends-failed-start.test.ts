@@ -129,7 +129,7 @@ test("sends that are queued on a host that stops count as receiverEnded", async 
   expect(warnings[0]).toMatchObject({ reason: "receiverEnded" });
 });
 
-test.each(["state", "code"])("new %s ends the wait for another start", { tags: "slow" }, async (repair) => {
+test.each(["state", "code"])("new %s ends the wait for another start", async (repair) => {
   await run("onStart", 3, async ({ fault, handled, host, Log, send, sender, sim, store }) => {
     send();
     await sim.eventually(() => fault.attempts === 3);

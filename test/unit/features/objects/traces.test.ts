@@ -82,9 +82,7 @@ test("the warning that a call's cached result was dropped is logged in that call
   expect(spans.parentsOf("An answer to a c")).toEqual(["request: broken/fail"]);
 });
 
-test("warnings about overload are logged in the affected call's trace", {
-  tags: "slow",
-}, async () => {
+test("warnings about overload are logged in the affected call's trace", async () => {
   const { node, shells, spans } = await setUpWarnings();
   const Till = defineObject("till", {
     state: () => 0,

@@ -36,7 +36,7 @@ describe.each(ROUTINGS)("with %s routing", (routing) => {
       expect(b.stats().topicGaps).toBe(routing === "bus" ? 1 : 0);
     }));
 
-  test("three deployments switch the routing, and lose no broadcast or presence", { tags: "slow" }, () =>
+  test("three deployments switch the routing, and lose no broadcast or presence", () =>
     onThreeNodes(async (nodes, sim) => {
       const old = { routing };
       const next = { name: "next", routing: routing === "bus" ? "table" : "bus" } as const;
@@ -66,8 +66,7 @@ describe.each(ROUTINGS)("with %s routing", (routing) => {
             expect(Object.keys(presence.list("room")).sort()).toEqual(names);
           }
         }
-    }),
-  );
+    }));
 
   test("presence takes only string keys, and sends subscribers no events", () =>
     onThreeNodes(async ([a, b]) => {

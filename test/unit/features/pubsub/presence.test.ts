@@ -263,7 +263,7 @@ describe.each(ROUTINGS)("with routing %s", (routing) => {
       }
     });
 
-    test("a presence watch reports the loss of a node in one diff", { tags: "slow" }, async () => {
+    test("a presence watch reports the loss of a node in one diff", async () => {
       const { shells, a, b, onA, onB, onC } = await setUp("one diff");
       const keys = Array.from({ length: 300 }, (_, index) => `u${index}`);
       for (const key of keys) onB.track(b.spawn(), "room", key);

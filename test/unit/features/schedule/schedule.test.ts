@@ -3,77 +3,12 @@ import { describeSchedule } from "../../../../src/addons/http/page/model/applica
 import { toPlainText } from "../../../../src/addons/http/page/text/format.js";
 import { schedulesOf } from "../../../../src/api/schedule-overview.ts";
 import { DEFAULT_LOCATION, OWNER } from "../../../../src/features/objects/stores/owner.ts";
-import {
-  type ClusterNode,
-  memoryObjects,
-  type ObjectStore,
-  type Schedule,
-  type ScheduleTick,
-  type ScheduleTimes,
-} from "../../../../src/index.ts";
-import { type Simulation, simulate } from "../../../../src/testing.ts";
+import { type ClusterNode, memoryObjects, type ScheduleTick } from "../../../../src/index.ts";
+import { PERIOD_MS, scenario, WHEN } from "./schedule-fixture.ts";
 
-const PERIOD_MS = 20_000;
-const WHEN = { everyMs: PERIOD_MS };
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 const aborted = ({ signal }: ScheduleTick) =>
   new Promise((resolve) => signal.addEventListener("abort", resolve));
-
-interface Run extends ScheduleTick {
-  readonly node: ClusterNode;
-  readonly startedMs: number;
-}
-
-/** One schedule in a simulation, with a journal of its runs. */
-class Jobs {
-  readonly runs: Run[] = [];
-  readonly warnings: string[] = [];
-  readonly schedules = new Map<ClusterNode, Schedule>();
-  /** What a run does. It gets the number of earlier runs. */
-  work: (tick: ScheduleTick, index: number) => unknown = () => {};
-  sim!: Simulation;
-
-  open(node: ClusterNode, when: ScheduleTimes = WHEN, store: ObjectStore = this.sim.objects): Schedule {
-    const run = (tick: ScheduleTick) =>
-      this.work(tick, this.runs.push({ ...tick, node, startedMs: Date.now() }) - 1);
-    const schedule = node.schedule("job", when, run, { store });
-    this.schedules.set(node, schedule);
-    return schedule;
-  }
-
-  openAll(when?: ScheduleTimes, store?: ObjectStore): void {
-    for (const node of this.sim.nodes) this.open(node, when, store);
-  }
-
-  /** Waits until this many runs have begun, and returns the last of them. */
-  async run(count: number): Promise<Run> {
-    await this.sim.eventually(() => this.runs.length >= count, { withinMs: 10 * PERIOD_MS });
-    return this.runs[count - 1] as Run;
-  }
-
-  /** The ticks of the runs, in periods since the first. */
-  get ticks(): number[] {
-    return this.runs.map(({ dueAt }) => (Number(dueAt) - Number(this.runs[0]?.dueAt)) / PERIOD_MS);
-  }
-}
-
-async function scenario(
-  nodes: number,
-  workload: (jobs: Jobs, sim: Simulation, first: ClusterNode) => Promise<void>,
-) {
-  const jobs = new Jobs();
-  const warn = (details: { error?: unknown }, message: string) =>
-    void jobs.warnings.push(`${message} ${details.error}`);
-  await simulate({
-    seed: "1",
-    nodes,
-    options: { logger: { debug() {}, info() {}, warn, error: warn } },
-    workload(sim) {
-      jobs.sim = sim;
-      return workload(jobs, sim, sim.nodes[0] as ClusterNode);
-    },
-  });
-}
 
 test("each tick runs once, and every node knows the last and the next", () =>
   scenario(3, async (jobs, sim, first) => {
@@ -258,15 +193,6 @@ test("jumps of the wall clock repeat no tick", () =>
     expect(jobs.ticks).toEqual([0, 1, 101]);
   }));
 
-test("a wait can exceed the longest timer", { tags: "slow" }, () =>
-  scenario(1, async (jobs, sim) => {
-    const everyMs = 40 * 86_400_000;
-    jobs.openAll({ everyMs });
-    await sim.sleep(2 * everyMs);
-    expect(jobs.runs.map(({ dueAt, startedMs }) => startedMs - Number(dueAt) < 1_000)).toEqual([true, true]);
-  }),
-);
-
 test("a changed when applies, although the former one had a distant tick", () =>
   scenario(1, async (jobs, sim, node) => {
     const yearly = jobs.open(node, { everyMs: 365 * 86_400_000 });
@@ -348,29 +274,3 @@ test("invalid arguments throw at once", () =>
     await sim.sleep(1_000);
     expect(jobs.warnings).toEqual([]);
   }));
-
-test("a thousand idle schedules leave the store alone", { tags: "slow" }, () =>
-  scenario(2, async (jobs, sim) => {
-    let [requests, runs] = [0, 0];
-    const counted = <T>(answer: T): T => {
-      requests += 1;
-      return answer;
-    };
-    const store: ObjectStore = {
-      claim: (...given) => counted(sim.objects.claim(...given)),
-      save: (...given) => counted(sim.objects.save(...given)),
-      due: (...given) => counted(sim.objects.due(...given)),
-    };
-    const dueAt = new Date(Date.now() + 60_000);
-    const when = { nextRun: (after: Date) => (after < dueAt ? dueAt : null) };
-    for (const node of sim.nodes)
-      for (let index = 0; index < 1_000; index += 1)
-        node.schedule(`job${index}`, when, () => runs++, { store });
-    await sim.sleep(15_000);
-    requests = 0;
-    await sim.sleep(44_000);
-    expect(requests).toBe(0);
-    await sim.sleep(20_000);
-    expect([runs, requests, jobs.warnings]).toEqual([1_000, 2_000, []]);
-  }),
-);

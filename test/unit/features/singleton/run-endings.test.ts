@@ -134,23 +134,20 @@ test("a family's name may have 256 bytes, and 501 with a key", () =>
     await expect(family.refresh()).rejects.toThrow("keys[1]");
   }));
 
-test.each(["kill", "pause"] as const)(
-  "after a %s, a strict job waits for its lease to expire",
-  { tags: "slow" },
-  (fault) =>
-    onThreeNodes(
-      async ([a, b], sim) => {
-        await a.singleton("job", () => ({}), { strict: true }).ready();
-        const start = vi.fn(() => ({}));
-        await b.singleton("job", start, { strict: true }).ready();
-        sim[fault](a);
-        await sim.eventually(() => b.nodes().every(({ id }) => id !== a.id));
-        await sim.sleep(1_000);
-        expect(start).not.toHaveBeenCalled();
-        await sim.eventually(() => start.mock.calls.length === 1);
-      },
-      { failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_500, deadAfterMs: 3_000 } },
-    ),
+test.each(["kill", "pause"] as const)("after a %s, a strict job waits for its lease to expire", (fault) =>
+  onThreeNodes(
+    async ([a, b], sim) => {
+      await a.singleton("job", () => ({}), { strict: true }).ready();
+      const start = vi.fn(() => ({}));
+      await b.singleton("job", start, { strict: true }).ready();
+      sim[fault](a);
+      await sim.eventually(() => b.nodes().every(({ id }) => id !== a.id));
+      await sim.sleep(1_000);
+      expect(start).not.toHaveBeenCalled();
+      await sim.eventually(() => start.mock.calls.length === 1);
+    },
+    { failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_500, deadAfterMs: 3_000 } },
+  ),
 );
 
 test.each([

@@ -51,9 +51,7 @@ const before = heap();
 ids.fill("");
 process.stdout.write(String((before - heap()) / ids.length));`;
 
-test("a decoded string does not keep the other strings of its value in memory", {
-  tags: "slow",
-}, async () => {
+test("a decoded string does not keep the other strings of its value in memory", async () => {
   const words = ["--expose-gc", "--import", "tsx", "--input-type=module", "--eval", KEEP_IDS];
   const { stdout } = await promisify(execFile)(process.execPath, words);
   expect(JSON.parse(stdout)).toBeLessThan(400);

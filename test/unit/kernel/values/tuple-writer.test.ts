@@ -12,9 +12,7 @@ test.each(EDGES)(
   },
 );
 
-test("the custom MessagePack encoder matches the library's output across many writes", {
-  tags: "slow",
-}, () => {
+test("the custom MessagePack encoder matches the library's output across many writes", () => {
   const writer = new TupleWriter();
   const tuples = anyTuples(1_000);
   const written = tuples.map((one) => writer.pack(one));

@@ -67,7 +67,7 @@ describe("majority leases", () => {
     for (const { name } of grants.slice(0, 5)) world.take(b, name);
   });
 
-  test("releasing very many leases at once does not cost a node its other leases", { tags: "slow" }, () => {
+  test("releasing very many leases at once does not cost a node its other leases", () => {
     const world = new LeaseScenario({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");

@@ -85,7 +85,7 @@ describe("picking a group member", () => {
     for (const { mock } of spies) expect(mock.calls.length / (4 * workers.length)).toBeLessThan(3);
   });
 
-  test("round robin is fair over more groups than it remembers", { tags: "slow" }, async () => {
+  test("round robin is fair over more groups than it remembers", async () => {
     const { a } = await start();
     const workers = [a.spawn().pid, a.spawn().pid, a.spawn().pid];
     const groups = Array.from({ length: 10_500 }, (_, index) => `tenant:${index}`);
@@ -95,7 +95,7 @@ describe("picking a group member", () => {
       expect(picked.filter((pid) => pid === worker).length).toBeGreaterThan(6_500);
   });
 
-  test("round robin follows the member list while a large group changes", { tags: "slow" }, async () => {
+  test("round robin follows the member list while a large group changes", async () => {
     const { a, b, c, shells } = await start();
     const workers = [a, b, c].flatMap((node) =>
       Array.from({ length: 40 }, () => ({ node, pid: node.spawn().pid })),
@@ -115,22 +115,18 @@ describe("picking a group member", () => {
     expect(b.groups.count("crowd")).toBeGreaterThan(50);
   });
 
-  test.each(["a", "b", "c"] as const)(
-    "picks skip the many members of suspect node %s",
-    { tags: "slow" },
-    async (name) => {
-      const { groups, shells, suspect, [name]: node } = await start();
-      node.groups.join(
-        "workers",
-        Array.from({ length: 200 }, () => node.spawn()),
-      );
-      await shells.run(100);
-      await suspect(name);
-      const others = "abc".replace(name, "");
-      expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual([others, others, others]);
-      expect(picks(groups, "roundRobin").filter((each) => each === others[0])).toHaveLength(30);
-    },
-  );
+  test.each(["a", "b", "c"] as const)("picks skip the many members of suspect node %s", async (name) => {
+    const { groups, shells, suspect, [name]: node } = await start();
+    node.groups.join(
+      "workers",
+      Array.from({ length: 200 }, () => node.spawn()),
+    );
+    await shells.run(100);
+    await suspect(name);
+    const others = "abc".replace(name, "");
+    expect(STRATEGIES.map((strategy) => picked(groups, strategy))).toEqual([others, others, others]);
+    expect(picks(groups, "roundRobin").filter((each) => each === others[0])).toHaveLength(30);
+  });
 
   test("a hash key keeps mapping to the same group member while that member's node drains", async () => {
     const { a, drain, groups } = await start();

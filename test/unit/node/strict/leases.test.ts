@@ -209,9 +209,7 @@ describe("a lease", () => {
     await shells.until(leases[0]?.release() ?? Promise.reject(new Error("none")));
   });
 
-  test("thousands of concurrent lease requests are sent a few hundred at a time, and all complete", {
-    tags: "slow",
-  }, async () => {
+  test("thousands of concurrent lease requests are sent a few hundred at a time, and all complete", async () => {
     const { cutAll, shells, start } = setUp("burst");
     const a = await start("a");
     const process = a.spawn(undefined, { onNotice: () => {} });
@@ -233,7 +231,7 @@ describe("a lease", () => {
     expect(new Set(refused.map((error) => (error as NoQuorumError).code))).toEqual(new Set(["NO_QUORUM"]));
   });
 
-  test("queued lease requests that are aborted are never sent to the servers", { tags: "slow" }, async () => {
+  test("queued lease requests that are aborted are never sent to the servers", async () => {
     const { shells, start } = setUp("unwanted");
     const a = await start("a");
     const process = a.spawn();
@@ -261,7 +259,7 @@ describe("a lease", () => {
   test.each([
     ["their process exits", "exit"],
     ["their node drains", "drain"],
-  ])("queued lease requests are dropped when %s", { tags: "slow" }, async (_when, end) => {
+  ])("queued lease requests are dropped when %s", async (_when, end) => {
     const { shells, start } = setUp(`many at ${end}`);
     const a = await start("a");
     // The first process never finishes handling its notice, so the drain cannot end at once.

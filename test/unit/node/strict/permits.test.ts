@@ -1,52 +1,14 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
-import type { ClusterNode, Lock, NodeOptions, PermitOptions } from "../../../../src/index.ts";
-import { type Simulation, simulate } from "../../../../src/testing.ts";
+import type { ClusterNode, Lock, PermitOptions } from "../../../../src/index.ts";
+import { codeOf, cutOff, hold, logger, run, times } from "./permits-fixture.ts";
 
-type Nodes = [ClusterNode, ClusterNode, ClusterNode];
-
-const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const never = (): never => expect.unreachable("The callback must not run.");
 const untilLost = ({ signal }: Pick<Lock, "signal">) => once(signal, "abort");
-const times = <T>(length: number, make: (index: number) => T) => Array.from({ length }, (_, at) => make(at));
-const codeOf = (result: Promise<unknown>) =>
-  result.then(
-    () => "ok",
-    ({ code }) => code,
-  );
-
-async function run(
-  workload: (sim: Simulation, nodes: Nodes) => Promise<void>,
-  { seeds = 1, ...options }: { seeds?: number } & Pick<NodeOptions, "limits" | "logger"> = {},
-) {
-  await simulate({
-    seeds,
-    options: { logger, ...options },
-    workload: (sim) => workload(sim, sim.nodes as Nodes),
-  });
-}
-
-/** Takes permits, and resolves with a function that releases them. */
-function hold(node: ClusterNode, options: PermitOptions): Promise<() => Promise<unknown>> {
-  return new Promise((resolve, reject) => {
-    const work = () =>
-      new Promise<void>((end) =>
-        resolve(() => {
-          end();
-          return result;
-        }),
-      );
-    const result: Promise<unknown> = node.strictNames.withLock("api", work, options).catch(reject);
-  });
-}
 
 const holdEach = (node: ClusterNode, permits: number) =>
   Promise.all(times(permits, () => hold(node, { permits })));
-
-function cutOff(sim: Simulation, node: ClusterNode): void {
-  for (const server of sim.leases.servers) sim.leases.cut(server, node.id);
-}
 
 test("K10: callers run in order, in their own context, with one request for each permit", () =>
   run(async (sim, [a, b]) => {
@@ -322,61 +284,6 @@ test("the plain lock is permit 0, and other names and scopes are separate", () =
     expect([...holders.keys()]).toEqual(["api", "api#rollcall.permit:1"]);
   }));
 
-test(
-  "K11: writers run alone and with rising tokens, soon, in a steady stream of readers",
-  { tags: "slow" },
-  () =>
-    run(
-      async (sim, nodes) => {
-        const permits = 20;
-        let running = 0;
-        let isDone = false;
-        const fence = new Map<number, bigint>();
-        const work = (weight: number) => async (lock: Lock) => {
-          running += weight;
-          expect(running).toBeLessThanOrEqual(permits);
-          if (weight === permits) expect(lock.permit).toBe(0);
-          expect(lock.token).toBeGreaterThan(fence.get(lock.permit) ?? 0n);
-          fence.set(lock.permit, lock.token);
-          await sim.sleep(sim.pick([600, 800, 1_000]));
-          running -= weight;
-        };
-        const read = async ({ strictNames }: ClusterNode) => {
-          while (!isDone) await strictNames.withLock("api", work(1), { permits });
-        };
-        const readers = nodes.flatMap((node) => times(15, () => read(node)));
-        await sim.sleep(3_000);
-        const write = ({ strictNames }: ClusterNode, timeoutMs: number) =>
-          strictNames.withLock("api", work(permits), { permits, take: "all", timeoutMs });
-        await write(nodes[0], 8_000);
-        await Promise.all([...nodes, ...nodes].map((node) => write(node, 40_000)));
-        isDone = true;
-        await Promise.all(readers);
-      },
-      { seeds: 3 },
-    ),
-);
-
-test("K11: a writer that loses permit 0 during its wait starts again", { tags: "slow" }, () =>
-  run(async (sim, [a, b, c]) => {
-    const plain = await c.strictNames.register("api", c.spawn());
-    const releases = [await hold(c, { permits: 3 }), await hold(c, { permits: 3 })];
-    await plain.release();
-    const write = ({ strictNames }: ClusterNode) =>
-      strictNames.withLock("api", ({ isHeld }) => isHeld(), { permits: 3, take: "all", timeoutMs: 120_000 });
-    const first = write(a);
-    await sim.eventually(() => a.stats().leases.waiting === 2);
-    const second = write(b);
-    cutOff(sim, a);
-    await sim.eventually(() => b.stats().leases.waiting === 2);
-    // It waits for permit 0 alone, so it cannot take a permit that the other writer needs.
-    expect(a.stats().leases.registering).toBe(1);
-    sim.heal();
-    await Promise.all(releases.map((release) => release()));
-    expect([await first, await second]).toEqual([true, true]);
-  }),
-);
-
 test("nodes with different numbers share the lower permits", () =>
   run(async (sim, [a, b, c]) => {
     let running = 0;
@@ -440,64 +347,3 @@ test("the types follow permits and ifAvailable", () =>
     expectTypeOf(tried).toEqualTypeOf<number | undefined>();
     expectTypeOf({ take: "all" } as const).not.toExtend<PermitOptions>();
   }));
-
-/** Resolves with the time and the lease requests that the callers took. One node is killed when a quarter have begun. */
-async function share(seed: number, callers: number, permits: number, isFaulty: boolean) {
-  const cost = { ms: 0, requests: 0 };
-  await simulate({
-    seed: String(seed),
-    options: { logger },
-    async workload(sim) {
-      const nodes = [...sim.nodes] as Nodes;
-      const [a, b, victim] = nodes;
-      const running = new Map<Lock, ClusterNode>();
-      const begun = new Map(nodes.map((node) => [node, [] as number[]]));
-      let [count, most, isKilled] = [0, 0, false];
-      const beganAtMs = sim.nowMs;
-      const call = (node: ClusterNode, index: number) => {
-        const work = async (lock: Lock) => {
-          count += 1;
-          begun.get(node)?.push(index);
-          running.set(lock, node);
-          most = Math.max(
-            most,
-            [...running].filter(([held, on]) => !(isKilled && on === victim) && held.isHeld()).length,
-          );
-          await sim.sleep(100);
-          running.delete(lock);
-        };
-        return codeOf(node.strictNames.withLock("api", work, { permits, timeoutMs: 600_000 }));
-      };
-      const calls = times(callers, (index) => call(nodes[index % 3] as ClusterNode, index));
-      while (count < callers / 4) await sim.sleep(10);
-      sim.kill(victim);
-      isKilled = true;
-      if (isFaulty) {
-        sim.partition([a], [b, ...sim.leases.servers]);
-        await sim.sleep(sim.pick([2_000, 15_000]));
-        sim.heal();
-      }
-      const codes = await Promise.all(calls.filter((_, index) => index % 3 !== 2));
-      expect(codes.filter((code) => code !== "ok" && !(isFaulty && code === "LEASE_LOST"))).toEqual([]);
-      expect(most).toBe(permits);
-      for (const [at, node] of [a, b].entries())
-        expect(begun.get(node)).toEqual(times(callers, Number).filter((index) => index % 3 === at));
-      cost.ms = sim.nowMs - beganAtMs;
-      cost.requests = a.stats().leases.requests + b.stats().leases.requests;
-    },
-  });
-  return cost;
-}
-
-test.each([5, 50])(
-  "K10: 2,000 callers share %i permits through a kill, at a linear cost",
-  { tags: "slow" },
-  async (permits) => {
-    const few = await share(1, 500, permits, false);
-    const many = await share(1, 2_000, permits, false);
-    expect(many.ms).toBeLessThan(4.4 * few.ms);
-    // A probe, a place in the queue, a claim and a release, on each of three servers.
-    expect(many.requests / 2_000).toBeLessThan(12);
-    for (const seed of [2, 3, 4]) await share(seed, 2_000, permits, true);
-  },
-);

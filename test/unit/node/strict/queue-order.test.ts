@@ -7,7 +7,7 @@ import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
 import { simulate } from "../../../../src/testing.ts";
 import { Shells } from "../../../support/clusters/shells.ts";
 
-test("a drain passes each strict name to its first waiter", { tags: "slow" }, async () => {
+test("a drain passes each strict name to its first waiter", async () => {
   await simulate({
     seeds: 5,
     async workload(sim) {

@@ -1,13 +1,5 @@
 import { expect, test } from "vitest";
-import type { ClusterNode } from "../../../../src/index.ts";
-import { type Simulation, simulate } from "../../../../src/testing.ts";
-
-type Nodes = [ClusterNode, ClusterNode, ClusterNode];
-const to = { strictName: "x" };
-
-async function run(workload: (sim: Simulation, nodes: Nodes) => Promise<void>, seeds = 5) {
-  await simulate({ seeds, workload: (sim) => workload(sim, [...sim.nodes] as Nodes) });
-}
+import { run, to } from "./strict-moves-fixture.ts";
 
 test("N2: a call does not overtake a send while a strict name is looked up", () =>
   run(async (_, [a, b]) => {
@@ -21,28 +13,6 @@ test("N2: a call does not overtake a send while a strict name is looked up", () 
     expect(b.stats().leases.lookups).toBe(1);
     expect(await read).toBe(1);
   }));
-
-test(
-  "N2: a process that takes its strict name again and again gets messages in order",
-  { tags: "slow" },
-  () =>
-    run(async (sim, [a, b]) => {
-      const got: number[] = [];
-      const holder = a.spawn((number: number) => void got.push(number));
-      let sent = 0;
-      const timer = setInterval(() => b.send(to, sent++), 1);
-      for (let round = 0; round < 10; round += 1) {
-        const lease = await a.strictNames.register("x", holder, { wait: true });
-        await sim.sleep(80);
-        await lease.release();
-      }
-      clearInterval(timer);
-      await sim.sleep(500);
-      expect(got.length).toBeGreaterThan(sent / 4);
-      expect(got).toEqual([...new Set(got)].sort((one, other) => one - other));
-      expect(got.length + b.stats().messages.undelivered).toBe(sent);
-    }),
-);
 
 test("N3: sends reach the new holder of a strict name, though the former one is busy", () =>
   run(async (sim, [a, b, c]) => {
@@ -63,30 +33,6 @@ test("N3: sends reach the new holder of a strict name, though the former one is 
     await c.call(to, 3, { from });
     expect(got).toEqual([1, 2, 3].map((message) => [message, from.pid]));
   }));
-
-test(
-  "N3: a send reaches the waiter that has just got a strict name from a draining node",
-  { tags: "slow" },
-  () =>
-    run(async (sim, [a, b, c]) => {
-      const got: unknown[] = [];
-      await a.strictNames.register(
-        "x",
-        a.spawn(() => {}),
-      );
-      const next = b.strictNames.register(
-        "x",
-        b.spawn((message) => got.push(message)),
-        { wait: true },
-      );
-      await c.call(to, 0);
-      void a.drain();
-      await next;
-      c.send(to, 1);
-      await sim.sleep(200);
-      expect(got).toEqual([1]);
-    }, 20),
-);
 
 test.each(["flushed", "drain"] as const)("N3: %s() waits for a send that waits for a lookup", (method) =>
   run(async (sim, [a, b]) => {

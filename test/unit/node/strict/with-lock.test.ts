@@ -1,10 +1,9 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { expect, expectTypeOf, test } from "vitest";
-import { type ClusterNode, defineObject, defineService, type Lock } from "../../../../src/index.ts";
-import { type Simulation, simulate } from "../../../../src/testing.ts";
+import { defineObject, defineService, type Lock } from "../../../../src/index.ts";
+import { cutOff, run } from "./with-lock-fixture.ts";
 
-const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const never = (): never => expect.unreachable("The callback must not run.");
 const untilLost = ({ signal }: Pick<Lock, "signal">) => once(signal, "abort");
 const codeOf = (result: Promise<unknown>) =>
@@ -12,19 +11,6 @@ const codeOf = (result: Promise<unknown>) =>
     () => "ok",
     ({ code }) => code,
   );
-
-async function run(workload: (sim: Simulation, a: ClusterNode, b: ClusterNode) => Promise<void>) {
-  await simulate({
-    seeds: 1,
-    nodes: 2,
-    options: { logger },
-    workload: (sim) => workload(sim, ...(sim.nodes as [ClusterNode, ClusterNode])),
-  });
-}
-
-function cutOff(sim: Simulation, node: ClusterNode): void {
-  for (const server of sim.leases.servers) sim.leases.cut(server, node.id);
-}
 
 test("K1, K2: a lock is a strict name, held while the callback runs in the caller's context", () =>
   run(async (_, a, b) => {
@@ -80,19 +66,6 @@ test("K4: locks on the same names in opposite orders run one after the other", (
     ]);
     expect(steps).toEqual(["begin", "end", "begin", "end"]);
   }));
-
-test("K4: a name that is lost during the wait for another is taken again", { tags: "slow" }, () =>
-  run(async (sim, a, b) => {
-    const other = await b.strictNames.register("y", b.spawn());
-    const held = a.strictNames.withLock(["x", "y"], ({ isHeld }) => isHeld(), { timeoutMs: 120_000 });
-    await sim.eventually(() => a.stats().leases.held === 1);
-    cutOff(sim, a);
-    await sim.eventually(() => a.stats().leases.lost === 1);
-    sim.heal();
-    await other.release();
-    expect(await held).toBe(true);
-  }),
-);
 
 test("K5, K7: timeoutMs and signal limit the wait for all names, and not the callback", () =>
   run(async (sim, a, b) => {

@@ -64,9 +64,7 @@ test("a client that sends a large invalid frame gets a stricter flood limit for 
   expect([early.transport.closes, late.transport.closes]).toEqual([["flooding"], []]);
 });
 
-test("one client's large invalid frames do not penalize other clients with the same user id", {
-  tags: "slow",
-}, async () => {
+test("one client's large invalid frames do not penalize other clients with the same user id", async () => {
   const before = await joinAsGuest();
   (await joinAsGuest()).send(BINARY, 50);
   for (const { countOk, send, transport } of [before, await joinAsGuest()]) {

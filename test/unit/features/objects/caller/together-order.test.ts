@@ -61,7 +61,6 @@ test.each<{ ways: Way[]; isEarly: boolean }>([
 
 test.each(["joins", "leaves"])(
   "G2: sends keep their order with `together` while a host %s",
-  { tags: "slow" },
   async (event) => {
     await simulate({
       seeds: 1,

@@ -8,9 +8,7 @@ describeObjectStore("memoryObjects", async () => {
   return { open: () => store, async [Symbol.asyncDispose]() {} };
 });
 
-test("the in-memory store bounds its size by forgetting the owners of objects that were never saved", {
-  tags: "slow",
-}, async () => {
+test("the in-memory store bounds its size by forgetting the owners of objects that were never saved", async () => {
   const store = memoryObjects();
   const [full, empty] = [idOf("full"), idOf("empty")];
   const kept = await take(store, full);

@@ -157,9 +157,7 @@ test("a method wrapped with schema validation receives the validated input and a
   expect(await shells.until(doc.sign("input" as never, "ann"))).toEqual([null, "ann"]);
 });
 
-test("a call with an idempotency id runs once, even when retried after 64 or 1,024 other calls", {
-  tags: "slow",
-}, async () => {
+test("a call with an idempotency id runs once, even when retried after 64 or 1,024 other calls", async () => {
   const { c, shells } = await start("repeats");
   const touch = (id: string, ageMs?: number) => c.object(Doc, "x", { id, ageMs }).touch();
   const others = (name: string, length: number) =>

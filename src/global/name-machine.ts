@@ -30,7 +30,7 @@ import {
 } from "./table/name-entry.ts";
 import type { NameEnd, NameOperation, NamePut, SettledClash } from "./table/name-ops.ts";
 import { NameTable, type NameTablePort } from "./table/name-table.ts";
-import type { NameEvent } from "./types.ts";
+import type { NameEvent, UnregisterReason } from "./types.ts";
 
 /** A purge of more names reports them in batches. It is the default of `limits.watchQueue`, up to which a watcher takes them all. */
 const LARGE_PURGE = 10_000;
@@ -468,11 +468,13 @@ function heldEvent(entry: NameEntry, kind: "registered" | "updated"): NameEvent 
 }
 
 function unregisteredEvent(entry: NameEntry, end: NameEnd): NameEvent {
-  return {
-    kind: "unregistered",
-    registration: toRegistration(entry),
-    reason: end.kind === "ended" ? end.reason : end,
-  };
+  return { kind: "unregistered", registration: toRegistration(entry), reason: reasonOf(end) };
+}
+
+function reasonOf(end: NameEnd): UnregisterReason {
+  if (end.kind === "released")
+    return end.isEviction ? { kind: "released", evicted: true } : { kind: "released" };
+  return end.kind === "ended" ? end.reason : end;
 }
 
 /** @param supersedes of the write that commits the verdict. It lists the losers last, and tells whether they are notified. */

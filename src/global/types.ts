@@ -6,7 +6,11 @@ import type { Contender, Registration, Verdict } from "../resolve/types.ts";
 /** Why a registration ended: its process exited, the name was released, or another process took it over. */
 export type UnregisterReason =
   | ExitReason
-  | { readonly kind: "released" }
+  | {
+      readonly kind: "released";
+      /** Set if an admin freed the name through the HTTP API or the live page. A holder's node of 0.10.0 does not report it. */
+      readonly evicted?: true;
+    }
   | { readonly kind: "takenOver"; readonly by: Pid };
 
 /** An event for a watcher of names: first the current state, then every change in the order in which this node applied it. */

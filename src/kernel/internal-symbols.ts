@@ -5,6 +5,7 @@ const INTERNAL = Symbol.for("rollcall.internal");
 const FILTER = Symbol.for("rollcall.filter");
 const ONE_WAY = Symbol.for("rollcall.oneWay");
 const URGENT = Symbol.for("rollcall.urgent");
+const EVICTION = Symbol.for("rollcall.eviction");
 const SEQUENCE = Symbol.for("rollcall.sequence");
 /** A method of a watch: see `confirmWatch`. */
 export const CONFIRM = Symbol.for("rollcall.confirm");
@@ -127,6 +128,15 @@ export function stateSizerOf(definition: object): ((state: unknown) => number) |
 
 export function isInternal(options: unknown): boolean {
   return typeof options === "object" && options !== null && INTERNAL in options;
+}
+
+/** Marks the options of `names.unregister` as those of an operator's eviction, which the watchers on all nodes then see. */
+export function asEviction<const O extends object>(options: O): O {
+  return { ...options, [EVICTION]: true };
+}
+
+export function isEviction(options: unknown): boolean {
+  return typeof options === "object" && options !== null && EVICTION in options;
 }
 
 /** Marks the options of a call to a service as those of a one-way message. The call resolves when the method has started. */

@@ -1,4 +1,5 @@
-import type { NodeId } from "../../kernel/ids.ts";
+import type { ExitReason } from "../../kernel/exit-reason.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
 import type { Stamp } from "../../kernel/time/hybrid-logical-clock.ts";
 import type { Value } from "../../kernel/values/value.ts";
 import type { ProcessExit } from "../../replication/process-exit.ts";
@@ -16,6 +17,7 @@ import {
   type TypeOf,
   text,
   trailing,
+  trailingFlag,
   tuple,
   type UnionOf,
   type Variants,
@@ -63,7 +65,10 @@ export interface Successor {
   readonly takeover?: RecordedTakeover | undefined;
 }
 
-export type NameEnd = TypeOf<typeof nameEnd>;
+export type NameEnd =
+  | { readonly kind: "released"; readonly isEviction?: boolean }
+  | { readonly kind: "takenOver"; readonly by: Pid }
+  | { readonly kind: "ended"; readonly reason: ExitReason };
 
 /** A clash and its verdict, as replicated to every node. */
 export type SettledClash = TypeOf<typeof settledClash>;
@@ -99,8 +104,8 @@ const losers: Field<(typeof LOSERS)[number]> = {
 
 export const supersedes = list(superseded, MAX_CONTENDERS);
 
-const nameEnd = oneOf({
-  released: [0, {}],
+const nameEnd: Field<NameEnd> = oneOf({
+  released: [0, { isEviction: trailingFlag }],
   takenOver: [1, { by: pid }],
   ended: [2, { reason: exitReason }],
 });

@@ -1,7 +1,7 @@
 import type { NameEvent } from "../../global/types.ts";
 import { InvalidArgumentError, NotLocalError, TimeoutError } from "../../kernel/errors/errors.ts";
 import { checkNodeId, isPidOnNode, nodeOfPid, type Pid } from "../../kernel/ids.ts";
-import { isInternal } from "../../kernel/internal-symbols.ts";
+import { isEviction, isInternal } from "../../kernel/internal-symbols.ts";
 import { printAs } from "../../kernel/logging/custom-inspect.ts";
 import { checkText } from "../../kernel/validation/text.ts";
 import { copyWithMeta, type Value } from "../../kernel/values/value.ts";
@@ -123,7 +123,14 @@ export class ScopeNames implements Names {
       this.#waiting.turns.recordRelease(name);
       return (
         requests.rejectIfFull(wait) ??
-        requests.submit(wait, (request) => ({ kind: "unregister", request, scope, name, pid }))
+        requests.submit(wait, (request) => ({
+          kind: "unregister",
+          request,
+          scope,
+          name,
+          pid,
+          isEviction: isEviction(options),
+        }))
       );
     };
     return this.#run("unregister", name, options, begin, expectFlag);

@@ -2,6 +2,7 @@ import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "v
 import { listLocks, lockRows } from "../../../src/addons/web/lock-rows.ts";
 import { createPresence, createPubSub, defineService, natsBus, startNode } from "../../../src/index.ts";
 import { jetstreamLeases } from "../../../src/jetstream.ts";
+import { asEviction } from "../../../src/kernel/internal-symbols.ts";
 import { redisLeases } from "../../../src/redis.ts";
 import { DISAGREEMENT } from "../../support/disagreements.ts";
 import { eventually, WAIT_TIMEOUT_MS } from "../../support/eventually.ts";
@@ -122,6 +123,18 @@ describeUnless(whyNoRelease(RELEASE), "a cluster of the last release and this bu
           for (const node of nodes) expect(node.names.namesOf(pid).toSorted()).toEqual(names);
         }
       }
+    }
+  });
+
+  test("a released node takes an eviction for a release, as holder and as watcher", async () => {
+    const [old, node] = [await start("released", "none"), await start("current", "none")];
+    for (const holder of [old, node]) {
+      await holder.names.register("leader", holder.spawn());
+      await holder.settled();
+      await using watch = old.names.watch("leader");
+      await watch.next();
+      expect(await node.names.unregister("leader", asEviction({}))).toBe(true);
+      expect((await watch.next()).value).toMatchObject({ reason: { kind: "released" } });
     }
   });
 

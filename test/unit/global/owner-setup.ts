@@ -50,7 +50,7 @@ export function setUp() {
     owner.execute(command, resolver, (outcome) => outcomes.push(outcome));
   const hold = (current: readonly Superseded[] = [], command: Command = REGISTER, resolver = 0) =>
     owner.claimEnded(run(command, resolver), { kind: "granted", claim: 9, current });
-  const release = () => run({ kind: "unregister", name: "x", pid: undefined });
+  const release = () => run({ kind: "unregister", name: "x", pid: undefined, isEviction: false });
   const retained = () => retainedBy(owner, ["FakeNameContext", "Owner.#claimer"]);
   const mocks = { adopt, cancelAdopt, claimer };
   return { ...mocks, context, entries, hold, outcomes, owner, release, retained, run, writes };

@@ -25,7 +25,7 @@ import {
   NoSuchNameError,
 } from "../../../kernel/errors/errors.ts";
 import { isPrivatePid, type NodeId, type Pid } from "../../../kernel/ids.ts";
-import { FOLLOWS_ROUTING } from "../../../kernel/internal-symbols.ts";
+import { asEviction, FOLLOWS_ROUTING } from "../../../kernel/internal-symbols.ts";
 import type { Gauges } from "../../../kernel/telemetry/gauges.ts";
 import {
   checkPubSubName,
@@ -113,7 +113,8 @@ export class Operations {
   /** Unregisters a name. With `pid`, the holder's node compares it and frees the name in one step. */
   async evict(scope: string, name: string, pid: string | undefined): Promise<void> {
     const { names } = this.#usableScope(scope);
-    if (await this.withWaitLimit(() => names.unregister(name, { pid: pid as Pid | undefined }))) return;
+    const options = asEviction({ pid: pid as Pid | undefined });
+    if (await this.withWaitLimit(() => names.unregister(name, options))) return;
     const holder = names.whereis(name)?.pid;
     if (pid === undefined || holder === undefined || holder === pid) throw new NoSuchNameError(name);
     throw new NameTakenError(name, holder, "The holder has changed. Check the new one before you evict it.");

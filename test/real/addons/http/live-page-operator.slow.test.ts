@@ -128,17 +128,20 @@ test("the live page warns that evicting a singleton's name stops its job", async
     return { stop: () => "state" };
   });
   worker.singleton(long, () => ({}));
+  worker.singletons("feed", () => ({}), { keys: () => ["acme"] });
   await web.names.register("plain", web.spawn());
   web.groups.join("singleton:plain", web.spawn());
   const page = await open();
-  await says(page, "#name-count", /^3$/);
+  await says(page, "#name-count", /^4$/);
   const warning = /holds it\. This name belongs to a singleton\. Its job stops, and loses its handed state/;
   for (const [name, words] of [
     ["plain", /That process keeps running(?!.*singleton)/],
     ["jjj", warning],
+    ["feed:acme", warning],
     ["crawler", warning],
   ] as const) {
     await page.keyboard.press("Escape");
+    await page.getByRole("searchbox").fill(name);
     await page.getByRole("button", { name: `Evict ${name}` }).click();
     await says(page, "#evict-dialog", words);
   }
@@ -160,6 +163,19 @@ test("the live page's timeline tells an eviction from a release", async () => {
   await says(page, "#timeline", story);
   await page.reload();
   await says(page, "#timeline", story);
+});
+
+test("the live page's timeline shows an eviction by another server", async () => {
+  await using other = await startService(worker, { port: 0 });
+  const page = await open();
+  for (const holder of [web, worker]) {
+    const name = `on-${holder.name}`;
+    await holder.names.register(name, holder.spawn());
+    await holder.settled();
+    const headers = { authorization: `Bearer ${other.token}` };
+    expect((await fetch(`${other.url}/v1/names/${name}`, { method: "DELETE", headers })).status).toBe(200);
+    await says(page, "#timeline", `${name} (AP) is free because it was evicted`);
+  }
 });
 
 test("the live page calls the strict name of a schedule by the schedule's name", async () => {

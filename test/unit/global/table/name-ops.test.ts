@@ -44,7 +44,7 @@ test.each([
   (losers, code) => {
     const put: NamePut = {
       ...{ kind: "namePut", name: "x", id: 1, serial: 2, meta, stamp, claim: 3, supersedes },
-      reason: { kind: "released" },
+      reason: { kind: "released", isEviction: false },
       settled: { contenders: [{ pid, meta, stamp, revision: 4 }], winner: pid, losers },
       ...{ successor, ended, was: 10, takeover: undefined },
     };
@@ -57,7 +57,8 @@ test.each([
 );
 
 test.each<[NameEnd, unknown[]]>([
-  [{ kind: "released" }, [0]],
+  [{ kind: "released", isEviction: false }, [0]],
+  [{ kind: "released", isEviction: true }, [0, true]],
   [{ kind: "takenOver", by: pid }, [1, pid]],
   [{ kind: "ended", reason: { kind: "nameClash", name: "x", winner: pid } }, [2, [4, "x", pid]]],
 ])("the wire format of a name's removal is unchanged (reason: $kind)", (reason, wire) => {

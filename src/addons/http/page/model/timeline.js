@@ -19,7 +19,7 @@ import { isOneOffNode, labelOfStrictName } from "./internal-names.js";
  * A timeline event from the server.
  * @typedef {{ number: number, at: string, table: Table, event: string, scope?: string, reason?: Reason, name: string, node: string,
  *   pid: string, group: string, token: string, permit?: number, id: string, contenders: { pid: string, node: string }[],
- *   verdict: import("../text/format.js").Verdict, wentAway?: boolean, internal?: boolean, evicted?: boolean }} TimelineEvent
+ *   verdict: import("../text/format.js").Verdict, wentAway?: boolean, internal?: boolean }} TimelineEvent
  *
  * A displayed entry: one event, or several consecutive events of the same kind.
  * @typedef {object} Entry
@@ -157,8 +157,8 @@ export class Timeline {
    * @returns {TimelineEvent}
    */
   #interpret(timelineEvent) {
-    const { event, evicted, name, node, table } = timelineEvent;
-    if (evicted) return { ...timelineEvent, reason: { kind: "evicted" } };
+    const { event, name, node, table } = timelineEvent;
+    if (timelineEvent.reason?.evicted) return { ...timelineEvent, reason: { kind: "evicted" } };
     if (table !== "strict-names") return timelineEvent;
     const reason = event === "ended" ? this.#lostNodes.get(node) : undefined;
     return { ...timelineEvent, name: labelOfStrictName(name), ...(reason && { reason }) };

@@ -22,7 +22,11 @@ async function start(name: string) {
 }
 
 async function connectDevice(node: ClusterNode, id: string, site: string): Promise<void> {
-  const device = node.spawn(() => "ok");
+  const device = node.spawn(() => "ok", {
+    onNotice({ kind }): void {
+      if (kind === "nameTakenOver") device.exit();
+    },
+  });
   await node.names.reregister(`device:${id}`, device, { meta: { site } });
   for (const group of ["devices", `site:${site}`]) node.groups.join(group, device);
 }

@@ -189,8 +189,6 @@ describe.concurrent("Socket.IO connection state recovery", () => {
   });
 });
 
-describe.concurrent("a sender that does not answer", () => {});
-
 describe.concurrent("a deploy", () => {
   test("a draining node waits for an emit from an asynchronous Socket.IO disconnect listener", async () => {
     await using fixture = new RecoveryFixture(nats.url);

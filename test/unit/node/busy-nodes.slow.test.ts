@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { type ClusterNode, defineObject, defineService } from "../../../src/index.ts";
 import type { Simulation } from "../../../src/testing.ts";
 import { betweenJobs, block, keepBusy, simulateBusy } from "../../support/clocks/busy-node.ts";
@@ -248,6 +248,7 @@ test("a node keeps its strict names while the callbacks of ten locks each block 
       const [node] = sim.nodes as unknown as Nodes;
       const lease = await node.strictNames.register("x", node.spawn(), { wait: true });
       const request = new AsyncLocalStorage<number>();
+      onTestFinished(() => request.disable());
       const numbers = [...Array(10).keys()];
       const job = () => {
         block(node, 1_500);

@@ -1,11 +1,12 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { createPubSub, defineObject, defineService, startNode } from "../../../src/index.ts";
 import { onThreeNodes } from "./three-nodes.ts";
 
 test("onRefused, together and a schema's chooser see the caller's async context", () =>
   onThreeNodes(async ([a]) => {
     const tenants = new AsyncLocalStorage<string>();
+    onTestFinished(() => tenants.disable());
     const seen: string[] = [];
     const note = (callback: string): undefined => void seen.push(`${callback} ${tenants.getStore()}`);
     const node = await startNode({ cluster: a.cluster, onRefused: () => note("onRefused") });

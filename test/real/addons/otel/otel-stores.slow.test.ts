@@ -45,6 +45,7 @@ async function start(before: (method: string) => unknown = () => undefined) {
 test("object store requests and their retries are traced under the span of the state load or save", async () => {
   const failed = new Set<string>();
   const transaction = new AsyncLocalStorage<string>();
+  onTestFinished(() => transaction.disable());
   const transactions = new Set<string | undefined>();
   const { cart, shells, spans } = await start((method) => {
     transactions.add(transaction.getStore());

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
-import { expect, expectTypeOf, test } from "vitest";
+import { expect, expectTypeOf, onTestFinished, test } from "vitest";
 import type { ClusterNode, Lock, PermitOptions } from "../../../../src/index.ts";
 import { codeOf, cutOff, hold, logger, run, times } from "./permits-fixture.ts";
 
@@ -15,6 +15,7 @@ test("K10: callers run in order, in their own context, with one request for each
     const releases = await holdEach(b, 3);
     const { processes } = a.stats();
     const context = new AsyncLocalStorage<number>();
+    onTestFinished(() => context.disable());
     const order: unknown[] = [];
     const highest = new Map<number, bigint>();
     const work = async ({ isHeld, permit, token, tokenOf }: Lock) => {

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
-import { expect, expectTypeOf, test } from "vitest";
+import { expect, expectTypeOf, onTestFinished, test } from "vitest";
 import { defineObject, defineService, type Lock } from "../../../../src/index.ts";
 import { cutOff, run } from "./with-lock-fixture.ts";
 
@@ -15,6 +15,7 @@ const codeOf = (result: Promise<unknown>) =>
 test("K1, K2: a lock is a strict name, held while the callback runs in the caller's context", () =>
   run(async (_, a, b) => {
     const context = new AsyncLocalStorage<string>();
+    onTestFinished(() => context.disable());
     const callback = async (lock: Lock) => {
       expect([context.getStore(), lock.isHeld(), lock.tokenOf("x")]).toEqual(["caller", true, lock.token]);
       expect(await b.strictNames.lookup("x")).toMatchObject({ token: lock.token, meta: 7, node: a.id });

@@ -7,6 +7,7 @@ import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { Redis } from "../client/connection.ts";
 import { type Channel, CONNECT_MS, RedisAccess, type Target } from "./access.ts";
 import { ClusterServers, type Seed } from "./cluster-servers.ts";
+import { FailoverWatch, sentinelsOf } from "./failover-watch.ts";
 import { RedisFailure } from "./failure.ts";
 
 /** A `Redis` or `Cluster` client of `ioredis`. */
@@ -32,9 +33,8 @@ const CONNECTION = {
   commandTimeout: undefined,
   socketTimeout: undefined,
   disconnectTimeout: 100,
-  // A former primary accepts saves for ten seconds or more, and then discards them.
-  failoverDetector: true,
-  sentinelReconnectStrategy: () => 1_000,
+  // `FailoverWatch` does that earlier.
+  failoverDetector: false,
   sentinelRetryStrategy: null,
   sentinelCommandTimeout: SENTINEL_MS,
 };
@@ -87,11 +87,15 @@ export class DuplicateClient extends RedisAccess {
     let isOpen = false;
     /** Undefined while commands are in flight. */
     let idleSinceMs: number | undefined;
+    const failovers = new FailoverWatch(client, (error) => {
+      reason ??= error;
+      void close();
+    });
     const close = async () => {
       if (isOpen) onEnd();
       isOpen = false;
-      // After the end too, because the connections to the sentinels outlive it.
-      if (!this.isCluster || client.status !== "end") client.disconnect();
+      failovers.close();
+      if (client.status !== "end") client.disconnect();
     };
     // Not all sockets can be unreferenced. So an idle duplicate closes, unless the user's client keeps the program alive anyway.
     const closeIfIdle = () => {
@@ -110,9 +114,10 @@ export class DuplicateClient extends RedisAccess {
     client.once("end", close);
     // A `Cluster` that is down ends without settling its `connect`.
     const ended = new Promise((_, reject) => client.once("end", () => reject(new Error("It is down."))));
-    const limitMs = CONNECT_MS + SENTINEL_MS * (client.options.sentinels?.length ?? 0);
+    const sentinels = sentinelsOf(client);
+    const limitMs = CONNECT_MS + SENTINEL_MS * (sentinels?.length ?? 0);
     const open = async () => {
-      await client.connect();
+      await (sentinels === undefined ? client.connect() : failovers.connect(sentinels));
       if (this.isCluster) await this.#servers.learn(client, seeds.length > 0);
     };
     await withDeadline(limitMs, () => Promise.race([open(), ended])).catch((error: unknown) => {
@@ -135,7 +140,7 @@ export class DuplicateClient extends RedisAccess {
     // The options lack a database that the program has selected since, and the sentinels that were discovered.
     const known = this.channel?.client ?? client;
     const db = valueAt(known, ["prevCondition", "select"]) ?? valueAt(known, ["condition", "select"]);
-    const sentinels = valueAt(known, ["connector", "sentinelIterator", "sentinels"]);
+    const sentinels = sentinelsOf(known);
     return client.duplicate({ ...CONNECTION, ...(db === undefined ? {} : { db }), sentinels });
   }
 }

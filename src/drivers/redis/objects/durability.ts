@@ -145,8 +145,7 @@ export class Durability {
       );
     }
     if (mayLoseStates) return;
-    // A replica that has left is waited for once more, because it may have been promoted:
-    // 1. Sentinel promotes the replica; 2. this server, now alone, still takes writes; 3. a second later, Sentinel tells its clients.
+    // A replica that has left is waited for once more. It may have been promoted, and a proxy may end this connection meanwhile.
     if (!this.#hadReplica && (await this.#onlineReplicas(request)).length === 0) return;
     if ((await this.#wait(request, 1)) > 0) {
       this.#hadReplica = true;

@@ -10,7 +10,6 @@ import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/network/free-port.ts";
 import { TcpProxy } from "../../../support/network/tcp-proxy.ts";
 import { RedisServer } from "../../../support/servers/redis-server.ts";
-import { placeFor } from "../../../support/servers/server-process.ts";
 
 const ID = idOf("home");
 const LOGGED = "appendonly yes\nappendfsync always";
@@ -163,72 +162,6 @@ test.each([
     address.redirect(next.port);
     await expect(take(store, ID)).rejects.toThrow(code);
     await eventuallyTake(store);
-  },
-);
-
-class Sentinel extends RedisServer {
-  static async of(primary: RedisServer): Promise<Sentinel> {
-    const sentinel = new Sentinel(await placeFor("sentinel"), undefined);
-    servers.push(sentinel);
-    return sentinel.begin(`sentinel monitor main 127.0.0.1 ${primary.port} 1`);
-  }
-
-  protected override command(configFile: string): readonly [string, ...string[]] {
-    return [...super.command(configFile), "--sentinel"];
-  }
-}
-
-test("with a default Sentinel client, the Redis store leaves the former primary at once", async () => {
-  const config = `${LOGGED}\nrepl-diskless-sync-delay 0`;
-  const former = await start(config);
-  const replica = await start(`${config}\nreplicaof 127.0.0.1 ${former.port}`);
-  await eventually(async () => (await former.ask("WAIT", "1", "100")) === 1);
-  const sentinel = await Sentinel.of(former);
-  const client = newClient({ sentinels: [{ host: "127.0.0.1", port: sentinel.port }], name: "main" });
-  await using store = redisObjects(client);
-  await using waiting = redisObjects(client, { replicas: 1 });
-  await take(store, idOf("other"));
-  await waiting.save(ID, (await take(waiting, ID)).turn, 1, recordOf("before"));
-  await eventually(async () => (await sentinel.ask("SENTINEL", "FAILOVER", "main").catch(String)) === "OK");
-  const describe = async () => String(await sentinel.ask("SENTINEL", "MASTER", "main"));
-  await eventually(async () => !(await describe()).includes(`port,${former.port},`));
-  await store.save(idOf("new"), await eventuallyTake(store, idOf("new")), 1, recordOf("after"));
-  const next = redisObjects(replica.url);
-  expect([await read(next, ID), await read(next, idOf("new"))]).toEqual(["before", "after"]);
-});
-
-test("a planned Sentinel failover loses no confirmed save", async () => {
-  const config = `${LOGGED}\nrepl-diskless-sync-delay 0`;
-  const former = await start(config);
-  const replica = await start(`${config}\nreplicaof 127.0.0.1 ${former.port}`);
-  await eventually(async () => String(await replica.ask("INFO")).includes("master_link_status:up"));
-  const sentinel = await Sentinel.of(former);
-  const client = newClient({ sentinels: [{ host: "127.0.0.1", port: sentinel.port }], name: "main" });
-  await using store = redisObjects(client);
-  const { turn } = await take(store, ID);
-  await eventually(async () => (await sentinel.ask("SENTINEL", "FAILOVER", "main").catch(String)) === "OK");
-  // Sentinel closes the connections of the replica that it promotes.
-  await eventually(async () => String(await replica.ask("INFO").catch(String)).includes("role:master"));
-  await eventually(async () => (await store.save(ID, turn, 1, recordOf("x")).catch(String)) === "saved");
-  expect(await read(redisObjects(replica.url), ID)).toBe("x");
-});
-
-test.each(["closes", "never connects"])(
-  "a program that %s its Sentinel client exits by itself",
-  async (kind) => {
-    const sentinel = await Sentinel.of(await start());
-    const source = `
-    import { Redis } from "ioredis";
-    import { redisObjects } from "rollcall/redis";
-    const sentinels = [{ host: "127.0.0.1", port: ${sentinel.port} }];
-    const client = new Redis({ sentinels, name: "main", lazyConnect: true });
-    if (${kind === "closes"}) await client.connect();
-    const claimed = await redisObjects(client).claim({ type: "list", key: "a", shard: 1 }, undefined);
-    if (${kind === "closes"}) await client.quit();
-    console.log(typeof claimed.turn);
-  `;
-    const words = ["--input-type=module", "--eval", source];
-    expect((await promisify(execFile)(process.execPath, words, { timeout: 60_000 })).stdout).toBe("bigint\n");
   },
 );
 

@@ -46,18 +46,23 @@ export function count(report: Report): Count {
   };
 }
 
-/** Two lines for each failure: the file and the test's name, then the first line of the error. */
-function failureLines({ testResults }: Report): readonly string[] {
-  const describe = (title: string, message = ""): readonly string[] => [
-    `FAILED ${title}`,
-    `  ${message.trim().split("\n", 1)[0] || "(no message)"}`,
-  ];
+/** An error that quotes a program's output often has its cause a few lines down. */
+const ERROR_LINES = 6;
+
+/** The lines of each failure: the file and the test's name, then the start of the error, without its stack. */
+function failuresOf({ testResults }: Report): readonly (readonly string[])[] {
+  const describe = (title: string, message = ""): readonly string[] => {
+    const lines = (message.trim() || "(no message)")
+      .split("\n")
+      .filter((line) => !/^\s*(at .*)?$/.test(line));
+    return [`FAILED ${title}`, ...lines.slice(0, ERROR_LINES).map((line) => `  ${line}`)];
+  };
   return testResults.flatMap(({ assertionResults, message, name, status }) => {
     const file = relative(process.cwd(), name).replaceAll(sep, "/");
     const failed = assertionResults.filter((test) => test.status === "failed");
     if (status === "failed" && failed.length === 0)
-      return describe(`${file}, before or around its tests`, message);
-    return failed.flatMap((test) => describe(`${file} > ${test.fullName}`, test.failureMessages?.[0]));
+      return [describe(`${file}, before or around its tests`, message)];
+    return failed.map((test) => describe(`${file} > ${test.fullName}`, test.failureMessages?.[0]));
   });
 }
 
@@ -89,7 +94,7 @@ export function summarize(
     failsOnSkip ? skippedTests.length + skippedFiles.length : 0,
   );
   const lines = [
-    ...reports.flatMap(failureLines).slice(0, 2 * maxFailures),
+    ...reports.flatMap(failuresOf).slice(0, maxFailures).flat(),
     ...skippedLines(skippedTests),
     ...skippedFileLines(skippedFiles),
     `${passed} passed, ${failed} failed`,

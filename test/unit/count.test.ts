@@ -47,7 +47,7 @@ test("skipped tests are counted by their reason", () => {
   ]);
 });
 
-test("the test run summary lists each failed test and the first line of its error just before the totals", () => {
+test("the test run summary lists each failed test and the start of its error just before the totals", () => {
   const assertionResults = [
     { status: "passed", fullName: "saves", failureMessages: [] },
     {
@@ -75,6 +75,7 @@ test("the test run summary lists each failed test and the first line of its erro
     "  Error: lost",
     "FAILED test/b.test.ts, before or around its tests",
     "  No module",
+    "  more",
     expect.stringContaining("1 skipped"),
     "1 passed, 3 failed",
     "",

@@ -62,7 +62,7 @@ export class OsProcess implements AsyncDisposable {
     });
     await eventually(() => isSaid() || isOver, { what: () => `${words} in ${this.output}` });
     if (isSaid()) return;
-    // The summary of a test run shows only the first line, and a program's last line usually has the cause.
+    // The summary of a test run shows only the first lines, and a program's last line usually has the cause.
     const lastLine = this.output.trimEnd().split("\n").at(-1);
     throw new Error(`The process exited without printing ${words}. Last line: ${lastLine}\n${this.output}`);
   }

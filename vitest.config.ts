@@ -119,8 +119,9 @@ export default defineConfig({
   test: {
     reporters: ["default", new SkippedReporter()],
     sequence: { sequencer: LongestFirst },
-    // Many tests wait most of the time: for an election, or for a lease to run out.
-    maxWorkers: 2 * availableParallelism(),
+    // Many tests wait most of the time: for an election, or for a lease to run out. With still more workers, the programs that
+    // they start run so slowly that default timeouts expire.
+    maxWorkers: Math.ceil(1.5 * availableParallelism()),
     projects: [
       {
         resolve,

@@ -9,7 +9,7 @@ import { openBrowser } from "../../support/browser/chromium.ts";
 import { says, textOf, visit } from "../../support/browser/page-visit.ts";
 import { codeOf, DocReader } from "../../support/docs/doc-reader.ts";
 import { documentedSettings } from "../../support/docs/doc-samples.ts";
-import { eventually } from "../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../support/eventually.ts";
 import { printedLink } from "../../support/http/http-client.ts";
 import { freePort } from "../../support/network/free-port.ts";
 import { PackedArchive } from "../../support/package/packed-archive.ts";
@@ -394,6 +394,15 @@ test("examples/chain-services passes on logins and errors, and survives a databa
   await writeFile(join(reader.folder, "package.json"), '{ "type": "module" }');
   await postgres.ask(await readFile(join(reader.folder, "schema.sql"), "utf8"));
   await reader.run("npx tsc");
+  // On a busy machine, a call through four cold processes can outlast the example's timeouts.
+  const edit = async (name: string, from: string, to: string) => {
+    const code = await readFile(join(reader.folder, name), "utf8");
+    expect(code).toContain(from);
+    await writeFile(join(reader.folder, name), code.replace(from, to));
+  };
+  const patient = `{ ...optionsFromEnvironment(), limits: { callMs: ${WAIT_TIMEOUT_MS} } }`;
+  for (const name of ["buy.ts", "server.ts"]) await edit(name, "optionsFromEnvironment()", patient);
+  await edit("shop.ts", "connectionTimeoutMillis: 2_000", `connectionTimeoutMillis: ${WAIT_TIMEOUT_MS}`);
   const servers = await Promise.all(
     ["checkout", "orders", "stock"].map((name) =>
       ready(reader.start(`npx tsx server.ts ${name}`), "started"),

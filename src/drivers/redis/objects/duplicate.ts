@@ -68,6 +68,10 @@ export class DuplicateClient extends RedisAccess {
     this.isCluster = valueAt(client, ["isCluster"]) === true;
   }
 
+  get #givenSentinels(): readonly unknown[] {
+    return [valueAt(this.#client, ["options", "sentinels"])].flat();
+  }
+
   /** The client's own seeds come first, because they may lead to another cluster by now. */
   protected async connect(onEnd: () => void): Promise<Channel> {
     try {
@@ -87,14 +91,16 @@ export class DuplicateClient extends RedisAccess {
     let isOpen = false;
     /** Undefined while commands are in flight. */
     let idleSinceMs: number | undefined;
-    const failovers = new FailoverWatch(client, (error) => {
+    const onFailover = (error: Error) => {
       reason ??= error;
       void close();
-    });
+    };
+    const sentinels = sentinelsOf(client);
+    const failovers = sentinels && new FailoverWatch(client, this.#givenSentinels, onFailover);
     const close = async () => {
       if (isOpen) onEnd();
       isOpen = false;
-      failovers.close();
+      failovers?.close();
       if (client.status !== "end") client.disconnect();
     };
     // Not all sockets can be unreferenced. So an idle duplicate closes, unless the user's client keeps the program alive anyway.
@@ -114,10 +120,9 @@ export class DuplicateClient extends RedisAccess {
     client.once("end", close);
     // A `Cluster` that is down ends without settling its `connect`.
     const ended = new Promise((_, reject) => client.once("end", () => reject(new Error("It is down."))));
-    const sentinels = sentinelsOf(client);
     const limitMs = CONNECT_MS + SENTINEL_MS * (sentinels?.length ?? 0);
     const open = async () => {
-      await (sentinels === undefined ? client.connect() : failovers.connect(sentinels));
+      await (failovers ?? client).connect();
       if (this.isCluster) await this.#servers.learn(client, seeds.length > 0);
     };
     await withDeadline(limitMs, () => Promise.race([open(), ended])).catch((error: unknown) => {

@@ -1,4 +1,4 @@
-import { waitAtMost } from "../../../kernel/time/clock.ts";
+import { pause, waitAtMost } from "../../../kernel/time/clock.ts";
 import { realClock } from "../../../kernel/time/real-clock.ts";
 import { valueAt } from "../../../kernel/validation/unknown-fields.ts";
 import type { Redis } from "../client/connection.ts";
@@ -6,16 +6,20 @@ import { RedisFailure } from "./failure.ts";
 
 /** Once one sentinel has answered, a new connection waits this long for the others. Some of them may be gone for good. */
 const OTHERS_MS = 250;
-/** The pause before connecting to a sentinel again. */
-const RECONNECT_MS = 1_000;
+/** How often sentinels are asked for their peers, and how often new or unreachable ones are dialled. */
+const POLL_MS = 2_000;
 /** The states of a sentinel that leads a failover, but still gives out the address of the former primary. */
 const PROMOTING = ["select_slave", "send_slaveof_noone", "wait_promotion"];
-
-const REPLACING = "Sentinel is replacing the primary.";
 
 export interface SentinelAddress {
   readonly host?: string;
   readonly port?: number;
+}
+
+/** The part of the `SentinelConnector` of `ioredis` that the watch calls. */
+interface Connector {
+  /** Adds the peers of that sentinel to the client's list. It applies the options `natMap` and `updateSentinels`. */
+  updateSentinels(sentinel: Redis): Promise<void>;
 }
 
 /** Returns the sentinels that a client was given or has discovered, in the order in which it asks them. */
@@ -33,72 +37,117 @@ export function sentinelsOf(client: unknown): SentinelAddress[] | undefined {
  */
 export class FailoverWatch {
   readonly #client: Redis;
+  readonly #given: readonly unknown[];
   readonly #onFailover: (reason: Error) => void;
   readonly #connections = new Map<SentinelAddress, Redis>();
-  readonly #firstAnswers: Promise<void>[] = [];
-  /** The `config-epoch` of each sentinel that has answered. It grows with each failover. */
-  readonly #epochs = new Map<SentinelAddress, number>();
+  /** The `config-epoch` that each sentinel has reported. It grows with each failover. */
+  readonly #epochs = new WeakMap<SentinelAddress, number>();
   /** The epoch in which the client asked for the primary. */
   #ownEpoch = Number.POSITIVE_INFINITY;
-  #isOver = false;
+  readonly #end = new AbortController();
 
-  /** @param client one that is not connected yet */
-  constructor(client: Redis, onFailover: (reason: Error) => void) {
+  /**
+   * @param client a Sentinel client that is not connected yet
+   * @param given the addresses that the user has configured
+   */
+  constructor(client: Redis, given: readonly unknown[], onFailover: (reason: Error) => void) {
     this.#client = client;
+    this.#given = given;
     this.#onFailover = onFailover;
   }
 
-  /** Connects the client. The watch begins first, so that it misses no failover. @throws RedisFailure during one */
-  async connect(sentinels: SentinelAddress[]): Promise<void> {
-    await this.#watchAll(sentinels);
-    const epochOf = (address: SentinelAddress): number => this.#epochs.get(address) ?? -1;
-    sentinels.sort((a, b) => epochOf(b) - epochOf(a));
-    this.#ownEpoch = Math.max(0, ...this.#epochs.values());
-    await this.#client.connect();
-    // The client has added the sentinels that it discovered.
-    await this.#watchAll(sentinels);
+  get #sentinels(): SentinelAddress[] {
+    return sentinelsOf(this.#client) ?? [];
   }
 
-  close(): void {
-    this.#isOver = true;
-    for (const connection of this.#connections.values()) connection.disconnect();
+  /** Connects the client. The watch begins first, so that it misses no failover. @throws RedisFailure during one */
+  async connect(): Promise<void> {
+    const answers = this.#dial();
+    await Promise.any(answers).catch(() => undefined);
+    // The first answer has added the sentinels that were not known.
+    await waitAtMost(realClock, OTHERS_MS, Promise.allSettled([...answers, ...this.#dial(false)]));
+    this.#end.signal.throwIfAborted();
+    this.#forgetUnreachable();
+    const epochOf = (address: SentinelAddress): number => this.#epochs.get(address) ?? -1;
+    this.#sentinels.sort((a, b) => epochOf(b) - epochOf(a));
+    this.#ownEpoch = Math.max(0, ...this.#sentinels.map(epochOf));
+    await this.#client.connect();
+    this.#end.signal.throwIfAborted();
+    void this.#keepDialling();
+  }
+
+  close(reason = new RedisFailure("The connection was closed.")): void {
+    this.#end.abort(reason);
+    for (const connection of this.#connections.values())
+      if (connection.status !== "end") connection.disconnect();
     this.#connections.clear();
   }
 
-  async #watchAll(sentinels: readonly SentinelAddress[]): Promise<void> {
-    const added = this.#isOver ? [] : sentinels.filter((address) => !this.#connections.has(address));
-    const answers = added.map((address) => this.#watch(address));
-    const settled = Promise.allSettled(answers);
-    this.#firstAnswers.push(...answers);
-    await Promise.any(this.#firstAnswers).catch(() => undefined);
-    await waitAtMost(realClock, OTHERS_MS, settled);
-    if (this.#isOver) throw new RedisFailure(REPLACING);
+  /** Resolves with false if the watch has ended meanwhile. */
+  async #pause(): Promise<boolean> {
+    await pause(realClock, POLL_MS, this.#end.signal);
+    return !this.#end.signal.aborted;
   }
 
-  /** Resolves with the sentinel's first answer. Rejects if the first connection ends before it. */
-  #watch(address: SentinelAddress): Promise<void> {
-    const { name = "", sentinelPassword, sentinelTLS, sentinelUsername } = this.#client.options;
+  async #keepDialling(): Promise<void> {
+    while (await this.#pause()) {
+      this.#forgetUnreachable();
+      void Promise.allSettled(this.#dial());
+    }
+  }
+
+  /** Another deployment may get the address of a sentinel that has gone. One that returns is discovered again. */
+  #forgetUnreachable(): void {
+    const connections = [...this.#connections];
+    if (!connections.some(([, { status }]) => status === "ready")) return;
+    for (const [address, { status }] of connections) {
+      if (status !== "end" || this.#given.includes(address)) continue;
+      this.#connections.delete(address);
+      const index = this.#sentinels.indexOf(address);
+      if (index >= 0) this.#sentinels.splice(index, 1);
+    }
+  }
+
+  /** Returns the first answers of the new connections. @param retries also dials those whose connections have ended */
+  #dial(retries = true): Promise<void>[] {
+    if (this.#end.signal.aborted) return [];
+    const isDue = (connection?: Redis) =>
+      connection === undefined || (retries && connection.status === "end");
+    return this.#sentinels
+      .filter((address) => isDue(this.#connections.get(address)))
+      .map((address) => this.#watch(address));
+  }
+
+  async #watch(address: SentinelAddress): Promise<void> {
+    const { sentinelPassword, sentinelTLS, sentinelUsername } = this.#client.options;
     const sentinel = this.#client.duplicate({
-      ...{ sentinels: undefined, port: 26379, ...address, db: 0, tls: sentinelTLS },
-      ...{ username: sentinelUsername, password: sentinelPassword },
-      ...{ lazyConnect: false, enableReadyCheck: false, retryStrategy: () => RECONNECT_MS },
-      ...{ autoResubscribe: false, autoResendUnfulfilledCommands: false },
+      ...{ sentinels: undefined, Connector: undefined, port: 26379, ...address, db: 0, tls: sentinelTLS },
+      ...{ username: sentinelUsername, password: sentinelPassword, enableReadyCheck: false },
     });
     this.#connections.set(address, sentinel);
     sentinel.on("error", () => undefined);
     sentinel.on("message", (channel: string, text: string) => {
-      const start = channel === "+elected-leader" ? `master ${name} ` : `${name} `;
-      if (text.startsWith(start)) this.#report();
+      const { name } = this.#client.options;
+      if (text.startsWith(channel === "+elected-leader" ? `master ${name} ` : `${name} `)) this.#report();
     });
-    return new Promise((resolve, reject) => {
-      sentinel.once("close", reject);
-      sentinel.on("ready", () => void this.#ask(sentinel, address, name).then(resolve, reject));
-    });
+    await sentinel.connect();
+    await this.#ask(sentinel, address);
+    // If `UNSUBSCRIBE` is forbidden, the subscriptions go on without polls.
+    this.#poll(sentinel, address).catch(() => undefined);
   }
 
-  /** One write carries all commands, so that no failover begins between them. Each may be forbidden on its own. */
-  async #ask(sentinel: Redis, address: SentinelAddress, name: string): Promise<void> {
-    const commands = sentinel.pipeline().call("sentinel", "master", name);
+  /** A subscribed connection takes no other commands. Each answer shows what was missed without the subscriptions. */
+  async #poll(sentinel: Redis, address: SentinelAddress): Promise<void> {
+    while (this.#epochs.has(address) && (await this.#pause())) {
+      await sentinel.unsubscribe();
+      await this.#ask(sentinel, address);
+    }
+  }
+
+  async #ask(sentinel: Redis, address: SentinelAddress): Promise<void> {
+    await (valueAt(this.#client, ["connector"]) as Connector).updateSentinels(sentinel);
+    // One write carries these commands, so that no failover begins between them. Each may be forbidden on its own.
+    const commands = sentinel.pipeline().call("sentinel", "master", `${this.#client.options.name}`);
     const replies = await commands.subscribe("+elected-leader").subscribe("+switch-master").exec();
     const words = replies?.[0]?.[1];
     if (!Array.isArray(words)) return;
@@ -109,8 +158,9 @@ export class FailoverWatch {
   }
 
   #report(): void {
-    if (this.#isOver) return;
-    this.close();
-    this.#onFailover(new RedisFailure(REPLACING));
+    if (this.#end.signal.aborted) return;
+    const reason = new RedisFailure("Sentinel is replacing the primary.");
+    this.close(reason);
+    this.#onFailover(reason);
   }
 }

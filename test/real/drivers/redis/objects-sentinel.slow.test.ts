@@ -1,6 +1,6 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { Redis } from "ioredis";
+import { Redis, SentinelConnector } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { redisObjects } from "../../../../src/redis.ts";
@@ -28,6 +28,10 @@ class Sentinel extends RedisServer {
 
   async failOver(): Promise<void> {
     await eventually(async () => (await this.ask("SENTINEL", "FAILOVER", "main").catch(String)) === "OK");
+  }
+
+  isWatched(): Promise<void> {
+    return eventually(async () => String(await this.ask("CLIENT", "LIST")).includes(" sub=2 "));
   }
 
   hasSwitchedTo({ port }: RedisServer): Promise<void> {
@@ -91,7 +95,7 @@ test("a Redis store notices a failover by a sentinel that has restarted", async 
   const { turn } = await take(store, ID);
   await sentinel.kill();
   await sentinel.run();
-  await eventually(async () => String(await sentinel.ask("CLIENT", "LIST")).includes(" sub=2 "));
+  await sentinel.isWatched();
   await sentinel.failOver();
   await eventually(() => shows(next, "role:master"));
   await saveAtLast(store, turn);
@@ -119,6 +123,48 @@ test("a Redis store also watches the sentinels that it discovers", async () => {
   await eventually(() => shows(next, "role:master"));
   await saveAtLast(store, turn);
   expect(await read(redisObjects(next.url), ID)).toBe("x");
+});
+
+test("a Redis store watches a sentinel that is added later", async () => {
+  const { former, next } = await startServers(2);
+  const seed = await Sentinel.of(former);
+  await using store = redisObjects(clientOf([seed]), { replicas: 1 });
+  const { turn } = await take(store, ID);
+  const added = await Sentinel.of(former);
+  await added.isWatched();
+  await added.failOver();
+  await eventually(() => shows(next, "role:master"));
+  await saveAtLast(store, turn);
+  expect(await read(redisObjects(next.url), ID)).toBe("x");
+});
+
+test("a Redis store forgets a discovered sentinel that has gone, whose address another deployment may get", async () => {
+  const primary = await start();
+  const [seed, gone] = [await Sentinel.of(primary), await Sentinel.of(primary)];
+  await using store = redisObjects(clientOf([seed]));
+  await take(store, ID);
+  await gone.isWatched();
+  await gone.kill();
+  await eventually(async () =>
+    String(await seed.ask("SENTINEL", "SENTINELS", "main")).includes("disconnected"),
+  );
+  await store[Symbol.asyncDispose]();
+  await take(store, ID);
+  await store[Symbol.asyncDispose]();
+  const foreign = await start();
+  await gone.configure(`sentinel monitor main 127.0.0.1 ${foreign.port} 1\nsentinel config-epoch main 9`);
+  await seed.ask("SENTINEL", "RESET", "main");
+  await gone.run();
+  await take(store, ID);
+  expect(await foreign.ask("DBSIZE")).toBe(0);
+});
+
+test("a Redis store works with a custom Sentinel connector", async () => {
+  class Custom extends SentinelConnector {}
+  const sentinel = await Sentinel.of(await start());
+  await using store = redisObjects(clientOf([sentinel], { Connector: Custom }));
+  await take(store, ID);
+  await sentinel.isWatched();
 });
 
 test("a sentinel that hangs or is gone does not stop saves", async () => {

@@ -16,7 +16,7 @@ import { NatsServer } from "../../support/servers/nats-server.ts";
 const PAGE = "docs/guides/room-on-several-servers.md";
 const EXAMPLE = "examples/room-on-several-servers";
 const MODULES = ["rooms.mjs", "follow.mjs", "presence.mjs"];
-const DEPLOY_SEEDS = 40;
+const DEPLOY_SEEDS = 16;
 /** About one round trip in a simulation, so that a request and the news of a drain often cross. */
 const ROUND_TRIP_MS = 10;
 

@@ -1,4 +1,5 @@
 import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { Redis, SentinelConnector } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
@@ -173,6 +174,22 @@ test("a sentinel that hangs or is gone does not stop saves", async () => {
   await hung.freeze();
   await using store = redisObjects(clientOf([healthy, hung, { port: await freePort() }]));
   expect(await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"))).toBe("saved");
+});
+
+test("the documented permissions are sufficient to watch a sentinel", async () => {
+  const [, added = ""] =
+    /sentinels have an ACL, allow `([^`]+)`/.exec(readFileSync("docs/redis.md", "utf8")) ?? [];
+  const rights = `+hello +client +sentinel|get-master-addr-by-name +sentinel|sentinels ${added}`;
+  const sentinel = await Sentinel.of(await start());
+  await sentinel.ask("ACL", "SETUSER", "app", "on", ">secret", ...rights.split(" "));
+  const login = { sentinelUsername: "app", sentinelPassword: "secret" };
+  await using store = redisObjects(clientOf([sentinel], login));
+  await take(store, ID);
+  await sentinel.isWatched();
+  // Only a poll gives an old connection a recent command.
+  const hasPolled = /age=([2-9]|\d\d+) idle=[01] .* sub=2 /;
+  await eventually(async () => hasPolled.test(String(await sentinel.ask("CLIENT", "LIST"))));
+  expect(String(await sentinel.ask("ACL", "LOG"))).toBe("");
 });
 
 test("with only the permissions that ioredis needs, a Redis store leaves the primary at the end of a failover", async () => {

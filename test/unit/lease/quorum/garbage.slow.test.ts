@@ -1,63 +1,20 @@
-import { GCProfiler, type HeapSpaceStatistics } from "node:v8";
+import { execFile } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import type { LeaseEffect, LeaseInput } from "../../../../src/lease/quorum/types.ts";
-import type { LeaseReply, LeaseRequest } from "../../../../src/lease/requests.ts";
-import { collectGarbage } from "../../../support/memory/heap.ts";
-import { ScriptedQuorum } from "./scripted-quorum.ts";
-import { acquire } from "./scripted-replies.ts";
+import { TEST_WORKER_FLAGS } from "../../../support/processes/node-flags.ts";
 
-const IN_FLIGHT = 64;
-const ROUNDS = 600;
+const PROGRAM = fileURLToPath(new URL("promoted-bytes.ts", import.meta.url));
+
 /** If the tables keep finished commands alive, it is several thousand. */
 const MAX_PROMOTED_BYTES_PER_NAME = 1_000;
 
-test("released strict names do not reach the old generation of the heap", () => {
-  const { machine, nowMs } = new ScriptedQuorum();
-  const step = (input: LeaseInput) => machine.step(input, { monotonicMs: nowMs, wallMs: nowMs });
-  let command = 0;
-  let grants: Extract<LeaseEffect, { kind: "granted" }>[] = [];
-  const round = () => {
-    const releases = grants.map(
-      (grant): LeaseInput => ({ kind: "releaseAll", command: ++command, claims: [grant] }),
-    );
-    const acquires = Array.from({ length: IN_FLIGHT }, () =>
-      acquire({ command: ++command, name: `${command}` }),
-    );
-    const sent = step({ kind: "together", inputs: [...releases, ...acquires] });
-    grants = sent
-      .filter((effect) => effect.kind === "send")
-      .flatMap(({ id, request, server }) => step({ kind: "reply", server, id, reply: replyTo(request) }))
-      .filter((effect) => effect.kind === "granted");
-  };
-  round();
-  // The tables of a node that has run for a while are in the old generation.
-  collectGarbage();
-  collectGarbage();
-
-  const profiler = new GCProfiler();
-  profiler.start();
-  for (let count = 0; count < ROUNDS; count += 1) round();
-  const minor = profiler.stop().statistics.filter(({ gcType }) => gcType === "Scavenge");
-
-  expect(grants).toHaveLength(IN_FLIGHT);
-  expect(minor.length).toBeGreaterThan(0);
-  const promoted = minor.reduce(
-    (sum, { afterGC, beforeGC }) => sum + oldBytes(afterGC) - oldBytes(beforeGC),
-    0,
-  );
-  expect(promoted / (ROUNDS * IN_FLIGHT)).toBeLessThan(MAX_PROMOTED_BYTES_PER_NAME);
+// V8 decides from a process's past where it allocates, so in a shared worker the figure would depend on earlier tests.
+test("released strict names do not reach the old generation of the heap", async () => {
+  const words = [...TEST_WORKER_FLAGS, "--import", "tsx", PROGRAM];
+  const { stdout } = await promisify(execFile)(process.execPath, words);
+  const { areAllGranted, bytesPerName, collections } = JSON.parse(stdout);
+  expect(areAllGranted).toBe(true);
+  expect(collections).toBeGreaterThan(0);
+  expect(bytesPerName).toBeLessThan(MAX_PROMOTED_BYTES_PER_NAME);
 });
-
-function replyTo(request: LeaseRequest): LeaseReply {
-  if (request.kind === "acquire")
-    return {
-      kind: "acquired",
-      items: request.items.map(({ proposal }) => ({ kind: "granted", token: proposal })),
-    };
-  if (request.kind !== "release") throw new Error(`Unexpected request: ${request.kind}`);
-  return { kind: "released", items: request.items.map(() => ({ next: undefined })) };
-}
-
-function oldBytes({ heapSpaceStatistics }: { heapSpaceStatistics: HeapSpaceStatistics[] }): number {
-  return heapSpaceStatistics.find(({ spaceName }) => spaceName === "old_space")?.spaceUsedSize ?? Number.NaN;
-}

@@ -7,7 +7,10 @@ import type { BenchReport } from "../../../bench/results/report.ts";
 
 const BENCH = fileURLToPath(new URL("../../../bench/run.ts", import.meta.url));
 
-test("`bench --quick --json` reports a value for every benchmark", async () => {
+/** All benchmarks together take minutes, and the bench itself gives up a hanging one after five more. */
+const ALL_BENCHMARKS = { timeout: 1_200_000 };
+
+test("`bench --quick --json` reports a value for every benchmark", ALL_BENCHMARKS, async () => {
   const bench = spawn(process.execPath, ["--import", "tsx", BENCH, "--quick", "--json"], {
     stdio: ["ignore", "pipe", "pipe"],
   });
@@ -21,7 +24,9 @@ test("`bench --quick --json` reports a value for every benchmark", async () => {
   });
   onTestFinished(() => void bench.kill());
   const [code] = await once(bench, "close");
-  expect(code, errors).toBe(0);
+  // The summary of a test run shows only the first lines of an error, and the output begins with what went well.
+  const cause = /^\S+ failed \(.*/ms.exec(errors)?.[0] ?? errors.slice(-2_000);
+  expect(code, cause).toBe(0);
   const { rows, machine } = JSON.parse(json) as BenchReport;
   expect(machine.cores).toBeGreaterThan(0);
   expect(rows.map(({ name }) => name)).toStrictEqual(BENCHMARKS.map(({ name }) => name));

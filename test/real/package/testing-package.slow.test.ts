@@ -51,7 +51,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { simulate } from "rollcall/testing";
 
 const earlyInterval = setInterval;
-test("virtual time", { timeout: 300_000 }, async () => {
+test("virtual time", async () => {
   const ids = new Set();
   async function workload() {
     setInterval(() => {}, 60_000);

@@ -26,49 +26,45 @@ async function onJetstream(): Promise<() => LeaseStore> {
 test.each([
   ["Redis", onRedis],
   ["JetStream", onJetstream],
-])(
-  "a burst of lookups on %s takes few requests, and costs no lease",
-  async (_store, startServers) => {
-    const store = await startServers();
-    const { url } = own(await NatsServer.start());
-    let reads = 0;
-    const start = async (name: string) => {
-      const inner = store();
-      const leases: LeaseStore = Object.create(inner, {
-        open: {
-          value: ((options) => {
-            const links = inner.open(options);
-            return {
-              close: () => links.close(),
-              send(server, id, request) {
-                if (server === 0 && request.kind === "read") reads += 1;
-                links.send(server, id, request);
-              },
-            };
-          }) satisfies LeaseStore["open"],
-        },
-      });
-      const node = own(
-        await startNode({ cluster: "bursts", name, bus: natsBus({ servers: url }), leases, logger }),
-      );
-      return { node, lease: await node.strictNames.register(name, node.spawn(), { ...WAIT, wait: true }) };
-    };
-    const [web, bystander] = await Promise.all([start("web"), start("bystander")]);
-    const lookUp = (index: number) => web.node.strictNames.lookup(`job:${index}`, WAIT);
+])("a burst of lookups on %s takes few requests, and costs no lease", async (_store, startServers) => {
+  const store = await startServers();
+  const { url } = own(await NatsServer.start());
+  let reads = 0;
+  const start = async (name: string) => {
+    const inner = store();
+    const leases: LeaseStore = Object.create(inner, {
+      open: {
+        value: ((options) => {
+          const links = inner.open(options);
+          return {
+            close: () => links.close(),
+            send(server, id, request) {
+              if (server === 0 && request.kind === "read") reads += 1;
+              links.send(server, id, request);
+            },
+          };
+        }) satisfies LeaseStore["open"],
+      },
+    });
+    const node = own(
+      await startNode({ cluster: "bursts", name, bus: natsBus({ servers: url }), leases, logger }),
+    );
+    return { node, lease: await node.strictNames.register(name, node.spawn(), { ...WAIT, wait: true }) };
+  };
+  const [web, bystander] = await Promise.all([start("web"), start("bystander")]);
+  const lookUp = (index: number) => web.node.strictNames.lookup(`job:${index}`, WAIT);
 
-    const atOnce = Promise.all(Array.from({ length: LOOKUPS }, (_, index) => lookUp(index)));
-    for (const { node } of [web, bystander])
-      expect(await node.strictNames.withLock("report", () => "taken", WAIT)).toBe("taken");
-    expect(new Set(await atOnce)).toEqual(new Set([undefined]));
-    expect(reads).toBeLessThan(LOOKUPS / 10);
+  const atOnce = Promise.all(Array.from({ length: LOOKUPS }, (_, index) => lookUp(index)));
+  for (const { node } of [web, bystander])
+    expect(await node.strictNames.withLock("report", () => "taken", WAIT)).toBe("taken");
+  expect(new Set(await atOnce)).toEqual(new Set([undefined]));
+  expect(reads).toBeLessThan(LOOKUPS / 10);
 
-    const spread = [];
-    for (let index = 0; index < LOOKUPS; index += 1) {
-      spread.push(lookUp(index));
-      await nextTurn();
-    }
-    expect(new Set(await Promise.all(spread))).toEqual(new Set([undefined]));
-    expect([web.lease.isHeld(), bystander.lease.isHeld()]).toEqual([true, true]);
-  },
-  120_000,
-);
+  const spread = [];
+  for (let index = 0; index < LOOKUPS; index += 1) {
+    spread.push(lookUp(index));
+    await nextTurn();
+  }
+  expect(new Set(await Promise.all(spread))).toEqual(new Set([undefined]));
+  expect([web.lease.isHeld(), bystander.lease.isHeld()]).toEqual([true, true]);
+});

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 
-test("every everyday operation and its baseline give the right result", { timeout: 300_000 }, async () => {
+test("every everyday operation and its baseline give the right result", async () => {
   const run = promisify(execFile)(process.execPath, ["--import", "tsx", "bench/everyday/run.ts", "--quick"]);
   onTestFinished(() => void run.child.kill());
   const { stdout } = await run;

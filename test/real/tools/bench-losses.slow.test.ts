@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 
 const BENCH = fileURLToPath(new URL("../../../bench/losses.ts", import.meta.url));
 
-test("Rollcall loses no broadcast in the faults in which plain NATS does", { timeout: 120_000 }, async () => {
+test("Rollcall loses no broadcast in the faults in which plain NATS does", async () => {
   const run = promisify(execFile)(process.execPath, ["--import", "tsx", BENCH, "--quick"]);
   onTestFinished(() => void run.child.kill());
   const rows = [...(await run).stdout.matchAll(/\| (\d+) \| (\d+) \| \S+ \|$/gm)];

@@ -139,7 +139,6 @@ async function costPerMessage(nodes: number, traffic: string) {
 
 test.each(["broadcasts", "sends", "both"])(
   "the cost of %s does not grow with the cluster",
-  { timeout: 120_000 },
   async (traffic) => {
     const [small, large] = [await costPerMessage(12, traffic), await costPerMessage(24, traffic)];
     expect(large.bytes).toBeLessThan(1.2 * small.bytes);

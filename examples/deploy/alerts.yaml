@@ -140,3 +140,13 @@ groups:
         annotations:
           summary: "{{ $value }} singletons do not start (family: {{ or $labels.family \"none\" }})."
           description: Add nodes or raise maxJobsPerNode. Otherwise look for a start that hangs.
+
+      # The gauge is 0 while a retry runs. `for` is longer than the window, so that a single failure raises no alert.
+      - alert: RollcallScheduleFailing
+        expr: max by (job, schedule) (max_over_time(rollcall_schedule_failing[10m])) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The scheduled job {{ $labels.schedule }} keeps failing."
+          description: The node that runs it logs each error.

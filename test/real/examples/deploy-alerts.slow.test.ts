@@ -32,6 +32,7 @@ const TIMEOUTS = 'rollcall_call_failures_total{$a,target="object",code="TIMEOUT"
 const CRASHES = 'rollcall_nodes_down_total{$a,reason="disconnected"}';
 const FAILING = 'rollcall_singletons_failing{$a,family="feed"}';
 const RESTARTS = 'rollcall_singleton_restarts_total{$a,family="feed"}';
+const NIGHTLY_FAILING = 'rollcall_schedule_failing{$a,schedule="nightly"}';
 
 const HEALTHY: Series = {
   "up{$a}": "1x40",
@@ -127,6 +128,13 @@ const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: read
   ["jobs fail between scrapes", { [FAILING]: ZERO, [RESTARTS]: APPEARS }, ["JobsFailing"]],
   ["jobs fail now and then", { [FAILING]: "1x40", [RESTARTS]: "0+1x40" }, []],
   ["keys lack room", { 'rollcall_singletons_waiting{$a,family="feed"}': "0x9 4x30" }, ["JobsWaiting"]],
+  ["a nightly job keeps failing", { [NIGHTLY_FAILING]: "0x9 1x30" }, ["ScheduleFailing"]],
+  [
+    "a nightly job is being retried at most scrapes",
+    { [NIGHTLY_FAILING]: `0x9 ${"1 0 0 0 0 ".repeat(6)}1` },
+    ["ScheduleFailing"],
+  ],
+  ["a nightly job succeeds at its retry", { [NIGHTLY_FAILING]: "0x9 1 0x29" }, []],
   ["mailboxes are full", { [FULL]: "0x9 1+1x30" }, ["MailboxesFull"]],
   [
     "everything fails for a moment",

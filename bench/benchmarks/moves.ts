@@ -3,6 +3,7 @@
 // of the other nodes.
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import type { ObjectHost } from "../../src/index.ts";
 import type { Benchmark, Contestant, Findings, Part, Place, Round } from "../contest.ts";
@@ -15,6 +16,7 @@ import { redisStore } from "./redis-store.ts";
 const PROGRAM = fileURLToPath(new URL("../programs/object-host.js", import.meta.url));
 const CALLERS = 16;
 const IN_FLIGHT = 256;
+const POLL_MS = 100;
 const PAUSE = "p99 of the calls meanwhile, ms";
 /** Above what anybody waits on a busy machine. */
 const PATIENCE_MS = 60_000;
@@ -45,6 +47,11 @@ function moving(cluster: string, strict: boolean, does: string, end: End): Conte
           else {
             leaver = fork(PROGRAM, [JSON.stringify(setup), String(round.number)], { execArgv: [] });
             await until(() => node.groups.count(`objects:${Counter.name}`) === 2, 20);
+            // A host that joins gets its shards only by and by.
+            await sendInLanes(round.items, IN_FLIGHT, async (item) => {
+              const counter = node.object(Counter, String(item), { timeoutMs: PATIENCE_MS });
+              while ((await counter.hostPid()) !== leaver?.pid) await sleep(POLL_MS);
+            });
             await sendInLanes(round.items, IN_FLIGHT, adder(round));
           }
         },

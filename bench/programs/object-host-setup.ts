@@ -32,6 +32,7 @@ export function counterOf({ cluster, strict }: ObjectHostSetup, round: number) {
         self.state.count += 1;
         return self.state.count;
       },
+      hostPid: () => process.pid,
     },
   });
 }

@@ -2,6 +2,8 @@ import { expect, test, vi } from "vitest";
 import { ClashCoordinator } from "../../../../src/global/clash/clash-coordinator.ts";
 import { ClashParticipant } from "../../../../src/global/clash/clash-participant.ts";
 import type { ClashMessage } from "../../../../src/global/messages.ts";
+import { OwnEntries } from "../../../../src/global/own-entries.ts";
+import { TOMBSTONE_SERIAL } from "../../../../src/global/table/name-ops.ts";
 import { makePid, type NodeId } from "../../../../src/kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../../src/kernel/time/retry-delay.ts";
 import { retainedBy } from "../../retained.ts";
@@ -18,13 +20,8 @@ const B_WINS = put("x", { id: 1, atMs: 2, supersedes: [{ owner: a, id: 1, how: "
 function setUp(younger = put("x", { atMs: 2 })) {
   const context = new FakeNameContext(a);
   const { recorded } = context;
-  const entries = {
-    definitionOf: () => undefined,
-    resolverOf: () => 0,
-    get: () => context.table.entryOf(a, "x"),
-    commitKeepNone: vi.fn(),
-  };
-  const coordinator = new ClashCoordinator(context, entries as never, () => 0);
+  const entries = new OwnEntries(context);
+  const coordinator = new ClashCoordinator(context, entries, () => 0);
   const sent = () => context.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
   const receive = (from: NodeId, kind: string, fields = {}, nowMs = 0) => {
     const plain = { clash: FIRST, name: "x", id: 1, status: { kind: "promised" }, position: 1, known: [] };
@@ -174,13 +171,16 @@ test.each([
 
 test("a clash resolver's decision to free a name is discarded if the coordinator's registration has changed meanwhile", () => {
   for (const isReplaced of [false, true]) {
-    const { apply, context, coordinator, lockAll, entries, sent } = setUp();
+    const { apply, context, coordinator, lockAll, sent } = setUp();
+    const write = vi.spyOn(context.log, "write");
     lockAll();
     if (isReplaced) apply(a, 2, put("x", { atMs: 1, serial: 2 }));
     coordinator.resolved(FIRST, { kind: "none", notify: true }, 0);
-    expect([sent(), context.counts.pins, coordinator.size, entries.commitKeepNone.mock.calls.length]).toEqual(
-      isReplaced ? [[...RELEASED, "promise a"], 0, 1, 0] : [[], 1, 0, 1],
+    expect([sent(), context.counts.pins, coordinator.size]).toEqual(
+      isReplaced ? [[...RELEASED, "promise a"], 0, 1] : [[], 1, 0],
     );
+    const tombstone = { serial: TOMBSTONE_SERIAL, supersedes: [{ owner: b, id: 1, how: "clashFreed" }] };
+    expect(write.mock.calls).toMatchObject(isReplaced ? [] : [[tombstone]]);
   }
 });
 
@@ -209,7 +209,7 @@ test("a coordinator forgets a committed name clash when the loser's node goes do
 
 test("a node that grants a lock for a name clash tells the coordinator which updates to replicate first", () => {
   const { context, entries, recorded } = setUp();
-  const participant = new ClashParticipant(context, entries as never);
+  const participant = new ClashParticipant(context, entries);
   recorded.apply(a, 6, put("y"));
   recorded.apply(b, 3, put("x", { id: 1, atMs: 2 }));
   participant.message(a, { kind: "promise", scope: "default", clash: FIRST, name: "x", id: 1 });

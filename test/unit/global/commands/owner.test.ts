@@ -76,13 +76,15 @@ test("registering a name again without a resolver keeps its resolver", () => {
 });
 
 test("an incoming transfer does not wait behind an outgoing transfer of the same name", () => {
-  const { claimer, hold, owner, run } = setUp();
+  const { claimer, handleClaim, hold, owner, run } = setUp();
   hold();
   run({ kind: "transfer", name: "x", to: remote, definition: undefined, knowsRefusal: true });
   const incoming = run(ADOPT);
-  expect(claimer.begin.mock.lastCall).toEqual([incoming, "x", true, ADOPT.from, 0]);
+  expect(handleClaim.mock.lastCall?.[0]).toMatchObject({ name: "x", takeover: true, expect: ADOPT.from });
+  const claim = incoming.claim?.claim ?? 0;
+  expect(claimer.isOpen(claim)).toBe(true);
   owner.cancel(incoming);
-  expect([claimer.withdraw.mock.calls, owner.size]).toEqual([[["claim", 0]], 1]);
+  expect([claimer.isOpen(claim), owner.size]).toEqual([false, 1]);
 });
 
 test.each<[Outcome, Outcome]>([

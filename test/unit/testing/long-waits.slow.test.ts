@@ -62,7 +62,7 @@ function hostReminder(sim: Simulation, store: ObjectStore | undefined, strict = 
     },
   });
   for (const node of sim.nodes) node.host(Reminder, store === undefined ? {} : { store });
-  return { lateMs, reminder: (sim.nodes as Nodes)[0].object(Reminder, "one") };
+  return { lateMs, Reminder, reminder: (sim.nodes as Nodes)[0].object(Reminder, "one") };
 }
 
 function minimalStore(): ObjectStore {
@@ -104,6 +104,18 @@ describe("alarms in skipped time", () => {
         await sim.sleep(11 * DAY);
       }
       expect(lateMs).toEqual([0, 0, 0]);
+    }));
+
+  test("an alarm that came due while no host ran rings once when a host starts", () =>
+    run(async (sim, nodes) => {
+      const { lateMs, reminder, Reminder } = hostReminder(sim, sim.objects);
+      await reminder.begin(DAY, 1);
+      for (const node of nodes) sim.kill(node);
+      await sim.sleep(3 * DAY);
+      expect(lateMs).toEqual([]);
+      (await sim.restart(nodes[0])).host(Reminder, { store: sim.objects });
+      await sim.sleep(DAY);
+      expect(lateMs.map((ms) => Math.round(ms / MINUTE))).toEqual([(2 * DAY) / MINUTE]);
     }));
 
   test("a stored alarm follows the wall clocks", () =>

@@ -36,6 +36,18 @@ test("only admins may inspect if the server has tokens", async () => {
   });
 });
 
+test("a read token shows the metadata of names and members", async () => {
+  await using fixture = await ServiceFixture.start();
+  const { client, node } = await fixture.serve({ tokens: parseTokens("read=read-0123456789ab") });
+  await node.names.register("printer", node.spawn(), { meta: { floor: 2 } });
+  await node.groups.join("office", node.spawn(), { meta: { desk: 7 } });
+  const reader = new HttpClient(client.url, { authorization: "Bearer read-0123456789ab" });
+  expect((await reader.get("/v1/names/printer")).body).toMatchObject({ meta: { floor: 2 } });
+  expect((await reader.get("/v1/groups/office/members")).body).toMatchObject({
+    items: [{ meta: { desk: 7 } }],
+  });
+});
+
 test("an inspection counts as a wait, and aborts with its request", async () => {
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { waits: 1 } });

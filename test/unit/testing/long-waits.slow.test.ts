@@ -118,6 +118,25 @@ describe("alarms in skipped time", () => {
       expect(lateMs.map((ms) => Math.round(ms / MINUTE))).toEqual([(2 * DAY) / MINUTE]);
     }));
 
+  test("an onAlarm that keeps throwing is still retried once an hour after days", () =>
+    run(async (sim, [a]) => {
+      const times: number[] = [];
+      const Failing = defineObject("failing", {
+        state: () => 0,
+        calls: { begin: (self) => self.alarm(0) },
+        onAlarm() {
+          times.push(sim.nowMs);
+          throw new Error("failed");
+        },
+      });
+      a.host(Failing, { store: sim.objects });
+      await a.object(Failing, "one").begin();
+      await sim.sleep(2 * DAY);
+      const before = times.length;
+      await sim.sleep(DAY);
+      expect(times.length - before).toBe(24);
+    }));
+
   test("a stored alarm follows the wall clocks", () =>
     run(async (sim) => {
       const { lateMs, reminder } = hostReminder(sim, sim.objects);

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { inspect } from "node:util";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { WebSocket } from "ws";
-import { type Service, startService } from "../../../../src/http.ts";
+import { parseTokens, type Service, startService } from "../../../../src/http.ts";
 import { embeddedBus, startNode } from "../../../../src/index.ts";
 import { HttpClient } from "../../../support/http/http-client.ts";
 import { freePort } from "../../../support/network/free-port.ts";
@@ -15,6 +15,19 @@ async function start() {
 function clientOf({ token, url }: Pick<Service, "token" | "url">): HttpClient {
   return new HttpClient(url, { authorization: `Bearer ${token}` });
 }
+
+test("startService takes its tokens from its options, and not from ROLLCALL_TOKEN", async () => {
+  const token = "token-of-the-environment";
+  vi.stubEnv("ROLLCALL_TOKEN", token);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await using node = await start();
+  await using plain = await startService(node, { port: 0 });
+  expect((await clientOf({ token, url: plain.url }).get("/v1/nodes")).status).toBe(401);
+  await plain.close();
+  await using given = await startService(node, { port: 0, tokens: parseTokens(token) });
+  expect((await clientOf({ token, url: given.url }).get("/v1/nodes")).status).toBe(200);
+  expect(given.pageUrl).not.toContain(token);
+});
 
 test.each([[undefined], [[]]])(
   "with tokens %j, the HTTP API needs the admin token that it makes",

@@ -298,7 +298,12 @@ test("a state over 16 MiB fails the call, and the previous state is kept", async
   const { look, run } = await setUp("large");
   await run(set("one"));
   const failure = await run((self) => void set(new Uint8Array(16 * 2 ** 20))(self));
-  expect([failure, await look()]).toMatchObject([{ cause: { limit: "stateBytes" } }, { resolved: "one" }]);
+  expect(failure).toMatchObject({
+    name: "CallFailedError",
+    outcome: "unsaved",
+    cause: { limit: "stateBytes" },
+  });
+  expect(await look()).toEqual({ resolved: "one" });
 });
 
 test("an after-save callback may call its own object", async () => {

@@ -1,5 +1,7 @@
+import { once } from "node:events";
 import type { Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { WebSocket } from "ws";
 import { type ClusterNode, natsBus, startNode } from "../../../../src/index.ts";
 import { openBrowser } from "../../../support/browser/chromium.ts";
 import { giveToken, holdTime, PHONE, says, setTime, visit } from "../../../support/browser/page-visit.ts";
@@ -59,6 +61,16 @@ test("the live page watches and evicts over NATS, behind the documented TLS prox
   await says(page, "#said", "jobs/a b was evicted.");
   expect(worker.names.whereis("jobs/a b")).toBeUndefined();
   expect(problems).toEqual([]);
+});
+
+test("the documented proxy passes on WebSockets", async () => {
+  const socket = new WebSocket(`wss://127.0.0.1:${new URL(page.url()).port}/v1/socket`, "rollcall.v1", {
+    headers: { host: HOST, authorization: `Bearer ${ADMIN}` },
+    rejectUnauthorized: false,
+  });
+  onTestFinished(() => socket.terminate());
+  const [first] = await once(socket, "message");
+  expect(JSON.parse(String(first))).toMatchObject({ welcome: { session: expect.any(String) } });
 });
 
 test("the live page warns within seconds when its server is paused, and recovers", async () => {

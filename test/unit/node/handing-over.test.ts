@@ -67,6 +67,33 @@ test("the first host with a higher deployment runs all objects", () =>
     expect([a, b, c].map((node) => node.stats().objects.active)).toEqual([0, 0, 8]);
   }));
 
+test.each([
+  ["stay off the old host with a higher deployment", 2, false],
+  ["fail on the old host with the same deployment", 1, true],
+])("when a new host drains, its upgraded objects %s", (_, deployment, hasFailures) =>
+  onThreeNodes(async ([old, first, second], sim) => {
+    const Cart = defineObject("cart", { state: () => 0, calls: { add: (self) => ++self.state } });
+    const Upgraded = defineObject("cart", {
+      version: 2,
+      upgrade: Number,
+      state: () => 0,
+      calls: { add: (self) => ++self.state },
+    });
+    const addToAll = async () => {
+      await sim.sleep(15_000);
+      const keys = Array.from({ length: 30 }, (_, key) => `cart-${key}`);
+      const results = await Promise.allSettled(keys.map((key) => old.object(Cart, key).add()));
+      return results.some(({ status }) => status === "rejected");
+    };
+    old.host(Cart, { store: sim.objects, deployment: 1 });
+    await addToAll();
+    for (const node of [first, second]) node.host(Upgraded, { store: sim.objects, deployment });
+    expect(await addToAll()).toBe(false);
+    await first.drain();
+    expect(await addToAll()).toBe(hasFailures);
+  }),
+);
+
 test("a host with a lower deployment gets no objects until the last higher one drains", () =>
   onThreeNodes(async ([a, b, c], sim) => {
     const Cart = defineObject("cart", { state: () => 0, calls: { add: (self) => ++self.state } });

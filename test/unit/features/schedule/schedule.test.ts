@@ -52,6 +52,18 @@ test("ticks go on through a kill, a split and an outage of the bus", () =>
     expect(jobs.ticks).toEqual([0, 1, 2, 3, 4, 5]);
   }));
 
+test("of the ticks in an outage of the lease servers, only the latest runs", () =>
+  scenario(2, async (jobs, sim) => {
+    jobs.openAll();
+    await jobs.run(1);
+    await sim.sleep(1_000);
+    sim.partition(sim.nodes, sim.leases.servers);
+    await sim.sleep(3 * PERIOD_MS);
+    sim.heal();
+    await jobs.run(3);
+    expect(jobs.ticks).toEqual([0, 3, 4]);
+  }));
+
 test("a crashed run starts again, and then the latest missed tick runs", () =>
   scenario(2, async (jobs, sim) => {
     jobs.work = (_, index) => index === 0 && sleep(1e6);

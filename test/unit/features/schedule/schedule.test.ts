@@ -64,6 +64,17 @@ test("of the ticks in an outage of the lease servers, only the latest runs", () 
     expect(jobs.ticks).toEqual([0, 3, 4]);
   }));
 
+test("a finished tick runs again after the store has gone back to a backup", () =>
+  scenario(1, async (jobs, sim, node) => {
+    const backup = memoryObjects();
+    for (const [index, store] of [backup, sim.objects, backup].entries()) {
+      const schedule = jobs.open(node, WHEN, store);
+      await jobs.run(index + 1);
+      await schedule.close();
+    }
+    expect(jobs.ticks).toEqual([0, 1, 1]);
+  }));
+
 test("a crashed run starts again, and then the latest missed tick runs", () =>
   scenario(2, async (jobs, sim) => {
     jobs.work = (_, index) => index === 0 && sleep(1e6);

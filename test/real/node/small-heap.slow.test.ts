@@ -65,8 +65,9 @@ describe.each(Object.entries(BACKLOGS))("a backlog in %s", (_kind, setUp) => {
     `globalThis.own = Array.from({ length: ${mib * 128} }, () => new Array(1_024).fill(0));`;
 
   test("takes no memory that the program holds", async () => {
-    const { heap } = await run(`${allocate(56)} ${flood} report(); process.exit();`, 64);
-    expect(heap).toBeLessThan(0.85);
+    // With its code, the program holds two thirds of the heap. Near 80 %, V8 can give up on the flood's garbage alone.
+    const { heap } = await run(`${allocate(48)} ${flood} report(); process.exit();`, 64);
+    expect(heap).toBeLessThan(0.8);
   });
 
   test("leaves room for what the program needs later", async () => {
